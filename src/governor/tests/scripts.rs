@@ -69,4 +69,4 @@ macro_rules! scripts {
     ($($name:ident)*) => { $(#[test] fn $name() { run(stringify!($name)); })* };
 }
 
-scripts! { start domains master voters schema schema_slow growth expulsion departure moves restart tiers disk upgrade }
+scripts! { start domains master voters schema schema_slow growth expulsion departure no_heir moves restart tiers disk upgrade }

@@ -18,12 +18,14 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
         return vec![];
     }
     let leaves = |i: &Instance| !i.stays() || view.is_stray(i);
-    if let Some(leader) = known().find(|i| i.raft_id == view.raft.leader && leaves(i)) {
-        return hand_over(view, leader);
+    let leaving = known().find(|i| i.raft_id == view.raft.leader && leaves(i));
+    if let Some(step) = leaving.and_then(|leader| hand_over(view, leader)) {
+        return vec![step];
     }
-    let voters = choose(view);
+    let mut voters = choose(view);
     if !voters.contains(&view.raft.leader) {
-        return vec![]; // The leader can not be among those who may vote: nothing is safe to conclude.
+        // A leader that should not vote has no heir yet. The voters stay; learners come and go, and one may become it.
+        voters.clone_from(&view.raft.voters);
     }
     let learners: BTreeSet<RaftId> = known().map(|i| i.raft_id).filter(|id| !voters.contains(id)).collect();
     if voters == view.raft.voters && learners == view.raft.learners {
@@ -33,20 +35,20 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 }
 
 /// A leader that is leaving hands over to another voter, the one that joined first.
-fn hand_over(view: &View<'_>, leader: &Instance) -> Vec<Step> {
+fn hand_over(view: &View<'_>, leader: &Instance) -> Option<Step> {
     let heirs = view.state.topology.instances.values().filter(|i| i.raft_id != leader.raft_id && may_vote(view, i));
     let can_lead = |i: &&Instance| i.is_online() && i.stays() && view.can_ask(i) && !view.is_stray(i);
     let (voting, others): (Vec<_>, Vec<_>) =
         heirs.filter(can_lead).map(|i| i.raft_id).partition(|id| view.raft.voters.contains(id));
     if let Some(to) = voting.into_iter().min() {
-        return vec![Step::TransferLeadership { to }];
+        return Some(Step::TransferLeadership { to });
     }
     // None of them votes yet: the one that is to lead begins by voting.
-    let Some(heir) = others.into_iter().min() else { return vec![] };
+    let heir = others.into_iter().min()?;
     let mut voters = view.raft.voters.clone();
     voters.insert(heir);
     let learners = view.raft.learners.iter().copied().filter(|id| *id != heir).collect();
-    vec![Step::ChangeMembership { voters, learners }]
+    Some(Step::ChangeMembership { voters, learners })
 }
 
 fn may_vote(view: &View<'_>, instance: &Instance) -> bool {

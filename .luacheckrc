@@ -1,4 +1,4 @@
 std = 'luajit'
-globals = {'box'}
-read_globals = {'_TARANTOOL'}
-max_line_length = 120
+-- What Tarantool adds.
+read_globals = {'box', '_TARANTOOL', 'tonumber64', 'utf8',
+    os = {fields = {'environ', 'setenv'}}, table = {fields = {'copy', 'deepcopy'}}}

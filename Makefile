@@ -134,9 +134,10 @@ conformance: deps ## write docs/conformance.md from the SQL tests
 functions: ## write docs/functions.md from the code
 	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_page_is_up_to_date
 
-verify: build ## format, lints, style and symbols; changes nothing
+verify: deps-tests build ## format, lints, style and symbols; changes nothing
 	cd $(ROOT) && cargo fmt --all --check
 	cd $(ROOT)/test && $(VENV)/bin/ruff format --check . && $(VENV)/bin/ruff check .
+	cd $(ROOT) && luacheck --quiet lua lua/bin/picodata src test
 	cd $(ROOT) && cargo clippy --release --workspace --all-targets -- -D warnings
 	cd $(ROOT) && cargo test --release --package picodata-tidy
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest test_module_loads.py test_conformance.py

@@ -173,7 +173,7 @@ end
 function COMMANDS.status(words)
     local status = cli.status(cli.connect(words[1]))
     console.print_status(status)
-    if status.leader == nil then return 3 end
+    if status.leader == nil or #(status.differs or {}) > 0 then return 3 end
     for _, instance in ipairs(status.instances) do
         if instance.raft_error ~= nil then return 3 end
     end

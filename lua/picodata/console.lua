@@ -140,6 +140,9 @@ local function print_status(status)
             print(("%s does not follow the cluster's log%s: %s"):format(i.name, behind, i.raft_error))
         end
     end
+    for _, what in ipairs(status.differs or {}) do
+        print('The schema differs on ' .. what)
+    end
     local rows = {}
     for _, i in ipairs(status.instances) do
         local state = i.state .. (i.leaving and ', leaving' or '')

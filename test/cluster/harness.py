@@ -344,6 +344,18 @@ class Cluster:
 
         wait_until(all_in_sync, "all members to be in sync", timeout_s)
 
+    def wait_one_schema(self, timeout_s=WAIT_S):
+        """Waits until all running instances have found the same in Tarantool, and it is what the catalog says."""
+
+        def one_schema():
+            status, names = self.running()[0].status(), {i.name for i in self.running()}
+            found = {(i["schema_version"], i["schema_digest"]) for i in status["instances"] if i["name"] in names}
+            if status["differs"] or len(found) > 1:
+                raise KeyError(status["differs"], found)
+            return found.pop()[1]
+
+        return wait_until(one_schema, "one schema", timeout_s)
+
     def wait_on(self, instance, condition, what, timeout_s=WAIT_S):
         """Waits for a condition on one instance; fails at once when its process has ended."""
 

@@ -69,6 +69,10 @@ class Scene:
     def is_reached(self):
         return not self.file.exists()
 
+    def wait_or_reach(self, condition, what, timeout_s):
+        """What a deed waits for may never come once a process has died at the point."""
+        wait_until(lambda: self.is_reached() or condition(), what, timeout_s)
+
     def anybody(self):
         return next(iter(self.cluster.running()))
 
@@ -141,7 +145,7 @@ class Scene:
     def restart_a_replica(self):
         _, _, replica = self.pair()
         self.restart(replica)
-        wait_until(self.are_in_sync, "the replica to be in sync", 10)
+        self.wait_or_reach(self.are_in_sync, "the replica to be in sync", 10)
 
     def change_schema(self):
         asked = self.anybody()
@@ -149,6 +153,7 @@ class Scene:
         asked.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
         asked.sql(f"INSERT INTO {name} VALUES (1, 1), (2, 2)")
         asked.sql(f"CREATE INDEX i ON {name} (v)")
+        asked.sql(f"ALTER TABLE {name} ALTER v TYPE TEXT")
         asked.sql(f"TRUNCATE TABLE {name}")
         asked.sql(f"DROP TABLE {name}")
 
@@ -162,7 +167,7 @@ class Scene:
             master.sql(f"INSERT INTO {table} VALUES (1, 1), (2, 2)")
         finally:
             replica.start()
-        wait_until(self.are_in_sync, "the one that was away to be in sync", 20)
+        self.wait_or_reach(self.are_in_sync, "the one that was away to be in sync", 20)
         master.sql(f"DROP TABLE {table}")
 
     def change_a_setting(self):
@@ -188,7 +193,7 @@ class Scene:
                 self.fill_the_log()
         finally:
             behind.start()
-        wait_until(self.are_in_sync, "the one that was behind to be in sync", 10)
+        self.wait_or_reach(self.are_in_sync, "the one that was behind to be in sync", 10)
 
     def write_a_tail_without_note(self):
         """The old master learns from its rows alone that it has diverged."""
@@ -209,13 +214,13 @@ class Scene:
             (master.folder / "data" / "picodata.followed").unlink()
         wait_until(lambda: self.record(name)["master"] == replica.name, "the replica to be master")
         master.start()
-        wait_until(self.are_in_sync, "the old master to be in sync", 20)
+        self.wait_or_reach(self.are_in_sync, "the old master to be in sync", 20)
 
     def move_buckets(self):
         names = sorted(r["name"] for r in self.anybody().status()["replicasets"])
         for weight in (0, 1):
             self.anybody().call("set_weight", names[0], weight)
-            wait_until(self.are_moved, "the buckets to be where they belong", 20)
+            self.wait_or_reach(self.are_moved, "the buckets to be where they belong", 20)
 
     def are_moved(self):
         status = self.anybody().status()

@@ -169,3 +169,13 @@ def test_a_global_table_is_in_memory(trio):
     with pytest.raises(tarantool.error.DatabaseError, match="can not be on vinyl"):
         trio[0].sql("CREATE TABLE g (id INT PRIMARY KEY) USING vinyl DISTRIBUTED GLOBALLY")
     assert trio[0].status()["leader"]
+
+
+def test_crud_updates_a_column_that_is_younger_than_the_row(workshop):
+    only = workshop.cluster(1).start()[0]
+    only.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    only.sql("INSERT INTO g VALUES (1), (2)")
+    only.sql("ALTER TABLE g ADD n INT DEFAULT 5")
+    assert only.call("crud.update", "g", 1, [["+", "n", 1]])["rows"] == [[1, 6]]
+    only.sql("CREATE INDEX by_n ON g (n)")
+    assert only.call("crud.select", "g", [["==", "by_n", 5]])["rows"] == [[2, 5]]

@@ -5,6 +5,7 @@ import threading
 
 import pytest
 import tarantool
+from harness import wait_until
 
 
 def error_of(instance, text, *params):
@@ -84,7 +85,7 @@ REFUSED = [
     ("BEGIN; SELECT 1", 20004, "without COMMIT"),
     ("BEGIN; UPDATE place2 SET n = 1; COMMIT", 20004, "statement 1"),
     ("BEGIN; INSERT INTO place2 VALUES (1, 1); SELECT count(*) FROM place2; COMMIT", 20004, "statement 2"),
-    ("BEGIN; DROP TABLE place2; COMMIT", 20004, "takes SELECT"),
+    ("BEGIN; DROP TABLE place2; SELECT 1; COMMIT", 20004, "takes SELECT"),
     ("BEGIN; COMMIT; SELECT 1", 20100, "behind COMMIT"),
     ("BEGIN; ROLLBACK", 20100, "rolls itself back"),
     ("BEGIN; SELEC 1; COMMIT", 20100, "SELEC"),
@@ -293,3 +294,16 @@ def test_a_unique_key_within_a_replicaset_is_kept(cluster, table):
         assert code == 20109 and "once" in message, message
         assert instance.sql("INSERT INTO visit VALUES ('ann', '/') ON CONFLICT DO NOTHING") == 0
     assert cluster[1].sql("SELECT * FROM visit ORDER BY person") == [["ann", "/"], ["bob", "/"]]
+
+
+def test_a_statement_that_writes_while_its_instance_ends_does_not_invite_another_try(workshop):
+    only = workshop.cluster(1).start()[0]
+    only.sql("""CREATE TABLE t (id INT PRIMARY KEY); CREATE PROCEDURE p() LANGUAGE lua AS $$
+        picodata.crud.insert('t', {1}) require('fiber').channel():get() $$""")
+    only.eval("""require('fiber').create(function()
+        local _, failure = pcall(require('picodata').sql, 'CALL p()')
+        require('log').error('the call ended with %d', failure.code)
+    end)""")
+    wait_until(lambda: only.call("crud.len", "t"), "the row")
+    only.stop()
+    assert "the call ended with 20202" in only.log()

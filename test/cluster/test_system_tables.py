@@ -1,7 +1,10 @@
 """Tables that the system fills: what is in them, who sees what, and that nobody writes them."""
 
+import concurrent.futures
+
 import pytest
 import tarantool
+from harness import wait_until
 from test_users import PASSWORD, login, sql
 
 OWN = [
@@ -133,3 +136,19 @@ def test_nobody_writes_them_or_takes_their_names(shop, text, named):
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         shop[0].sql(text)
     assert named in raised.value.args[1], raised.value.args
+
+
+def test_statements_that_run_are_shown_to_their_users_and_to_monitors(cluster):
+    admin = cluster[0]
+    admin.sql("CREATE USER watcher PASSWORD 'a good password'")
+    admin.sql("CREATE PROCEDURE linger() LANGUAGE lua AS $$ require('fiber').channel():get() $$")
+    watcher = cluster[1].connect("watcher", "a good password")
+    query = "SELECT instance, user_name, text FROM _pico_query WHERE seconds >= 0 ORDER BY instance"
+    own = ["i2", "watcher", query]
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        call = pool.submit(cluster[2].sql, "CALL linger()")
+        [[running]] = wait_until(lambda: admin.sql("SELECT id FROM _pico_query WHERE instance = 'i3'"), "the call")
+        assert watcher.call("picodata.sql", (query,))[0]["rows"] == [own]
+        admin.sql("GRANT pg_monitor TO watcher")
+        assert watcher.call("picodata.sql", (query,))[0]["rows"] == [own, ["i3", "admin", "CALL linger()"]]
+        assert admin.call("cancel", running) and call.exception()

@@ -15,7 +15,7 @@ from workers import Worker
 FIRST_BUILD = pathlib.Path.home() / ".cache/picodata/f16df73"
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
 IS_FIRST = {"LUA_PATH": f"{FIRST_BUILD}/lua/?.lua;;", "LUA_CPATH": f"{FIRST_BUILD}/build/?.so;;"}
-FORMAT = 3
+FORMAT = 4
 UNKNOWN = 20202
 NOT_READY = 20005
 
@@ -167,3 +167,19 @@ def test_users_wait_until_all_instances_know_them(workshop):
     assert cluster[0].connect("ann", "a long one").call("picodata.sql", ("SELECT CURRENT_USER",))[0]["rows"] == [
         ["ann"]
     ]
+
+
+def test_changes_take_effect_together_once_all_instances_can(workshop):
+    cluster = workshop.cluster(1, env={"PICODATA_FORMAT": "3"}).start()
+    only = cluster[0]
+    for name in "abc":
+        only.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
+    only.sql("INSERT INTO c VALUES (1, 2)")
+    only.sql("DROP TABLE a, b")
+    with pytest.raises(tarantool.error.DatabaseError, match="upgraded; not yet: i1"):
+        only.sql("ALTER TABLE c ALTER v TYPE TEXT")
+    only.stop()
+    only.env = {}
+    cluster.start()
+    only.sql("ALTER TABLE c ALTER v TYPE TEXT")
+    assert only.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]

@@ -3,11 +3,15 @@
 //! A column that is added comes last, and existing rows are read as if they had its default. A column that is dropped
 //! keeps its position, hidden. A condition that rows have to meet is in force for writes as soon as the change is
 //! pending; the masters then check the existing rows, and the change is committed when all of them meet it. So none of
-//! these rewrites a table.
+//! these rewrites a table; a column that is converted to another type does, as part of a batch.
 
+use crate::op::BATCHES;
 use crate::schema::{Schema, own_sequence};
 use crate::state::State;
-use model::{Alteration, Code, Column, ColumnType, Error, Index, Result, SequenceId, Table, Value};
+use model::{
+    Alteration, Code, Column, ColumnType, Engine, Error, Format, Index, Result, SchemaChange, SequenceId, Table, Value,
+};
+use std::mem::discriminant;
 
 const COMMENT_BYTES_MAX: usize = 4096;
 
@@ -37,6 +41,8 @@ impl State {
             }
             Alteration::SetDurability { .. } => {}
             Alteration::SetType { column, ty } => check_new_type(table, column, *ty)?,
+            Alteration::Convert { column, .. } => check_convertible(table, column)?,
+            Alteration::AddPrimaryKey { .. } => check_takes_key(table)?,
             Alteration::RenameIndex { from, to } => check_index_names(table, from, to)?,
             Alteration::SetComment { column, comment } => {
                 column.as_ref().map(|column| table.require_column(column)).transpose()?;
@@ -45,7 +51,7 @@ impl State {
                     return Err(Error::new(Code::LimitExceeded, message));
                 }
             }
-            Alteration::DropNotNull { column } => check_may_be_null(table, column)?,
+            Alteration::DropNotNull { column } => check_may_be_null(table, column, self.format)?,
             Alteration::AddCheck { check } => {
                 let is_known = table.checks.iter().any(|other| other.name == check.name)
                     || table.indexes.iter().any(|index| index.name == check.name);
@@ -61,11 +67,14 @@ impl State {
                 }
             }
         }
-        let changes_names = matches!(
+        let breaks_views = matches!(
             alteration,
-            Alteration::DropColumn { .. } | Alteration::RenameColumn { .. } | Alteration::RenameTable { .. }
+            Alteration::DropColumn { .. }
+                | Alteration::RenameColumn { .. }
+                | Alteration::RenameTable { .. }
+                | Alteration::Convert { .. }
         );
-        if changes_names {
+        if breaks_views {
             let what = format!("table \"{}\" can not be changed so", table.name);
             self.schema.check_unused(&table.name, &what, "drop the view first and make it anew afterwards")?;
         }
@@ -113,9 +122,7 @@ fn check_unused_column(table: &Table, name: &str) -> Result<()> {
     if let Some(index) = table.indexes.iter().find(|index| index.columns.contains(&at)) {
         return in_use(format!("column \"{name}\" is part of index \"{}\"", index.name), "drop the index first");
     }
-    if let Some(check) = table.checks.iter().find(|check| check.program.columns().any(|read| read == at)) {
-        return in_use(format!("constraint \"{}\" reads column \"{name}\"", check.name), "drop the constraint first");
-    }
+    check_unconstrained(table, at)?;
     if table.visible().count() == 1 {
         let message = format!("column \"{name}\" is the only one of table \"{}\"", table.name);
         return Err(Error::new(Code::InvalidStatement, message));
@@ -129,8 +136,36 @@ fn check_new_type(table: &Table, name: &str, ty: ColumnType) -> Result<()> {
         return Ok(());
     }
     let message = format!("column \"{name}\" can not change from {present} to {ty}: its values would change");
-    Err(Error::new(Code::Unsupported, message)
-        .with_hint("add another column, UPDATE it from this one, drop this one, rename"))
+    Err(Error::new(Code::SchemaChanged, message))
+}
+
+fn check_convertible(table: &Table, name: &str) -> Result<()> {
+    let at = table.require_column(name)?;
+    if table.primary_key.contains(&at) || own_sequence(&table.columns[at]).is_some() {
+        let message =
+            format!("column \"{name}\" is an identity column or part of the primary key, and can only be widened");
+        return Err(
+            Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it")
+        );
+    }
+    check_unconstrained(table, at)
+}
+
+fn check_takes_key(table: &Table) -> Result<()> {
+    let message = match table.has_hidden_key() {
+        true if !table.is_global() && table.engine == Engine::Memtx => return Ok(()),
+        true => "only a sharded table on memtx can get its primary key later",
+        false => "the primary key of a table can not be changed: rows are placed by it",
+    };
+    Err(Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it"))
+}
+
+fn check_unconstrained(table: &Table, at: usize) -> Result<()> {
+    let Some(check) = table.checks.iter().find(|check| check.program.columns().any(|read| read == at)) else {
+        return Ok(());
+    };
+    let message = format!("constraint \"{}\" reads column \"{}\"", check.name, table.columns[at].name);
+    Err(Error::new(Code::InUse, message).with_hint("drop the constraint first"))
 }
 
 fn check_index_names(table: &Table, from: &str, to: &str) -> Result<()> {
@@ -148,7 +183,7 @@ fn check_index_names(table: &Table, from: &str, to: &str) -> Result<()> {
     index.map_or(Ok(()), |index| table.validate_index(&Index { name: to.to_owned(), ..index.clone() }))
 }
 
-fn check_may_be_null(table: &Table, name: &str) -> Result<()> {
+fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
     let at = table.require_column(name)?;
     if table.primary_key.contains(&at) {
         let message = format!("column \"{name}\" is part of the primary key and can not be NULL");
@@ -156,7 +191,8 @@ fn check_may_be_null(table: &Table, name: &str) -> Result<()> {
     }
     let column = &table.columns[at];
     match table.indexes.iter().find(|index| index.columns.contains(&at)) {
-        Some(index) if !column.is_nullable_in_box() => {
+        // Older builds do not change an index that is there.
+        Some(index) if format < BATCHES && !column.is_nullable_in_box() => {
             let message = format!("index \"{}\" was made for a column that is NOT NULL", index.name);
             Err(Error::new(Code::InUse, message).with_hint("drop the index, change the column, make the index anew"))
         }
@@ -165,6 +201,39 @@ fn check_may_be_null(table: &Table, name: &str) -> Result<()> {
 }
 
 impl Schema {
+    /// Errors: `SchemaChanged` for a change that was made for a column which has been converted since.
+    pub(crate) fn check_fresh(&self, change: &SchemaChange) -> Result<()> {
+        let Some(table) = self.tables.get(change.subject()).filter(|table| !table.rewrites.is_none()) else {
+            return Ok(());
+        };
+        let is_gone = |at: usize| table.columns.get(at).is_some_and(|column| column.hidden);
+        let is_stale = match change {
+            SchemaChange::CreateIndex { index, .. } => index.columns.iter().copied().any(is_gone),
+            SchemaChange::AlterTable { alteration, .. } => match alteration {
+                Alteration::AddCheck { check } => check.program.columns().any(is_gone),
+                Alteration::SetDefault { column, default: Some(value), .. } => {
+                    let kept = value.clone().coerce(table.columns[table.require_column(column)?].ty);
+                    !kept.is_ok_and(|kept| {
+                        kept.to_string() == value.to_string() && discriminant(&kept) == discriminant(value)
+                    })
+                }
+                _ => false,
+            },
+            _ => false,
+        };
+        if is_stale { table.check_request(0) } else { Ok(()) }
+    }
+
+    /// The comment on a column goes to its successor.
+    fn pass_comment_on(&mut self, table: &str, column: &str) {
+        if let Some(table) = self.tables.get(table)
+            && let Some(comments) = self.comments.get_mut(&table.id)
+            && let Some(comment) = table.column_position(column).and_then(|at| comments.remove(&(at + 1)))
+        {
+            comments.insert(table.columns.len() + 1, comment);
+        }
+    }
+
     /// The definition stays as it is, with its version: nobody who uses the table notices.
     fn set_comment(&mut self, table: &str, column: Option<&str>, comment: Option<&String>) {
         let Some(table) = self.tables.get(table) else { return };
@@ -193,6 +262,9 @@ impl Schema {
         if let Alteration::SetComment { column, comment } = alteration {
             self.set_comment(name, column.as_deref(), comment.as_ref());
             return Vec::new();
+        }
+        if let Alteration::Convert { column, .. } = alteration {
+            self.pass_comment_on(name, column);
         }
         let mut stopped = Vec::new();
         self.edit(name, version, |table| {

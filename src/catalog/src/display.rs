@@ -70,6 +70,7 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::CreateRoutine { routine, .. } => format!("create {} {}", routine.kind, routine.name),
         SchemaChange::RenameRoutine { name, to } => format!("rename procedure {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop procedure {name}"),
+        SchemaChange::Batch { changes, .. } => changes.iter().map(describe).collect::<Vec<_>>().join("; "),
     }
 }
 

@@ -7,6 +7,7 @@
 pub mod access;
 mod alter;
 mod apply;
+mod batch;
 mod display;
 mod mastership;
 mod membership;
@@ -22,6 +23,7 @@ pub mod state;
 pub mod system;
 pub mod topology;
 mod views;
+mod work;
 
 pub use access::{Access, Identity};
 pub use apply::{Change, Outcome};
@@ -34,6 +36,7 @@ pub use settings::{Setting, Settings};
 pub use shared::Shared;
 pub use state::{Cluster, State};
 pub use topology::{Instance, InstanceState, Newcomer, Place, Replicaset, ReplicasetState, Tier, TierSpec, Topology};
+pub use work::{RowWork, TableWork};
 
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The first format with users, roles, rights and routines.
 pub const ACCESS: Format = Format(3);
+/// The first format with batches of schema changes, and columns that are converted.
+pub const BATCHES: Format = Format(4);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -235,6 +237,7 @@ impl Op {
             Op::RaiseFormat { format } => *format,
             Op::ChangeAccess { .. } => ACCESS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
+            Op::SchemaPrepare { change, .. } if change.is_batch() => BATCHES,
             Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.came_with_users() => ACCESS,
             _ => Format::FIRST,
         }

@@ -117,6 +117,9 @@ impl State {
     ) -> Changes {
         self.require_owner(tier, from)?;
         self.require_owner(tier, to)?;
+        if self.holds_moves_back() {
+            return Err(conflict("a schema change goes through the rows of a table".into()));
+        }
         if from == to {
             return Err(Error::new(Code::Argument, format!("a move from \"{from}\" to itself")));
         }
@@ -163,6 +166,12 @@ impl State {
         self.copying(id)?;
         self.set_phase(id, MovePhase::Aborted, version);
         Ok(vec![Change::Move(id)])
+    }
+
+    /// Aborts all moves that still copy.
+    pub(crate) fn abort_moves(&mut self, version: u64) -> Vec<Change> {
+        let ids: Vec<MoveId> = self.placement.moves.keys().copied().collect();
+        ids.into_iter().filter_map(|id| self.move_abort(id, version).ok()).flatten().collect()
     }
 
     pub(crate) fn move_done(&mut self, id: MoveId) -> Changes {

@@ -6,13 +6,14 @@
 
 use crate::access::Object;
 use crate::apply::{Change, Changes, conflict};
+use crate::batch::Staging;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
 use crate::topology::missing;
 use model::{
-    Alteration, Code, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId, SchemaChange,
-    SequenceId, Table, TableId, TableState, View,
+    Alteration, Code, Distribution, Error, Generated, Index, Result, Rewrites, RoleId, Routine, RoutineId,
+    SchemaChange, SequenceId, Table, TableId, TableState, View,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,6 +41,9 @@ pub struct PendingChange {
     /// The log index of the change's `SchemaPrepare`.
     pub index: u64,
     pub timeout_ms: u64,
+    /// Only a batch has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staging: Option<Shared<Staging>>,
 }
 
 /// All tables, views and routines, by name.
@@ -64,11 +68,11 @@ pub struct Schema {
     /// The change that last truncated each table. A master truncates when it finds that it has done an earlier one.
     pub truncated: BTreeMap<TableId, SchemaId>,
     id_last: SchemaId,
-    table_id_last: TableId,
+    pub(crate) table_id_last: TableId,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) routine_id_last: RoutineId,
     /// The last index id given out in each table.
-    index_id_last: BTreeMap<TableId, u32>,
+    pub(crate) index_id_last: BTreeMap<TableId, u32>,
 }
 
 fn is_zero(id: &RoutineId) -> bool {
@@ -113,6 +117,11 @@ impl Schema {
         self.tables.values().find(|table| table.id == id)
     }
 
+    /// The last change that is over; 0 before the first.
+    pub fn finished_last(&self) -> SchemaId {
+        self.finished.keys().last().copied().unwrap_or(0)
+    }
+
     /// An operable table for a change of it.
     pub(crate) fn changeable(&self, name: &str) -> Result<&Shared<Table>> {
         let table = self.table(name)?;
@@ -123,7 +132,7 @@ impl Schema {
     }
 
     /// The next index id of a table: round and round, over those in use, so that one is not soon reused.
-    fn next_index_id(&self, table: &Table) -> Result<u32> {
+    pub(crate) fn next_index_id(&self, table: &Table) -> Result<u32> {
         let last = self.index_id_last.get(&table.id).copied().unwrap_or(0);
         let candidates = (0..INDEX_ID_MAX).map(|step| (last + step) % INDEX_ID_MAX + 1);
         let free = |id: &u32| table.indexes.iter().all(|index| index.id != *id);
@@ -181,7 +190,8 @@ impl State {
             let message = format!("another schema change, of \"{}\", is under way", pending.change.subject());
             return Err(conflict(message));
         }
-        let (change, table) = self.complete(change, version)?;
+        let staging = change.is_batch().then(|| self.stage(by, change, version)).transpose()?.map(Shared::new);
+        let (change, table) = if staging.is_some() { (change.clone(), 0) } else { self.complete(change, version)? };
         let timeout_ms = match timeout_ms {
             0 => self.settings.count(Setting::SchemaTimeoutS) as u64 * 1000,
             given => given.min(TIMEOUT_MS_MAX),
@@ -194,18 +204,27 @@ impl State {
         while schema.prepared.len() > FINISHED_MAX {
             schema.prepared.pop_first();
         }
-        let is_instant = change.is_instant();
-        self.own_created(by, &change);
-        self.announce(&change, table, version);
-        self.schema.make_mut().pending = Some(PendingChange { id, change, table, index, timeout_ms });
+        let is_instant = staging.as_ref().map_or_else(|| change.is_instant(), |staging| staging.is_instant);
+        match &staging {
+            Some(staging) => schema.announce_batch(staging),
+            None => {
+                self.own_created(by, &change);
+                self.announce(&change, table, version);
+            }
+        }
+        self.schema.make_mut().pending = Some(PendingChange { id, change, table, index, timeout_ms, staging });
         if is_instant {
             return self.schema_commit(id, version);
         }
-        Ok(vec![Change::SchemaPending(id), Change::Table(table)])
+        let mut changes = vec![Change::SchemaPending(id), Change::Table(table)];
+        if self.holds_moves_back() {
+            changes.extend(self.abort_moves(version));
+        }
+        Ok(changes)
     }
 
     /// What holds of a change while it is pending.
-    fn announce(&mut self, change: &SchemaChange, table: TableId, version: u64) {
+    pub(crate) fn announce(&mut self, change: &SchemaChange, table: TableId, version: u64) {
         let schema = self.schema.make_mut();
         match change {
             SchemaChange::CreateTable { table } => {
@@ -230,8 +249,10 @@ impl State {
     }
 
     /// Checks a change against the schema and fills in the ids.
-    fn complete(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+    pub(crate) fn complete(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+        self.schema.check_fresh(change)?;
         match change {
+            SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "a batch within a batch")),
             SchemaChange::CreateTable { table } => {
                 let table = self.complete_table(table, version)?;
                 let id = table.id;
@@ -337,7 +358,7 @@ impl State {
         if table.indexes.len() > INDEX_ID_MAX as usize {
             return Err(too_many_indexes());
         }
-        let mut table = Table { version, state: TableState::Preparing, ..table.clone() };
+        let mut table = Table { version, state: TableState::Preparing, rewrites: Rewrites::default(), ..table.clone() };
         table.id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
         for (id, at) in (1u32..).zip(0..table.indexes.len()) {
             table.indexes[at].id = id;
@@ -375,9 +396,23 @@ impl State {
 
     pub(crate) fn schema_commit(&mut self, id: SchemaId, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
+        let parts = match &pending.staging {
+            None => vec![self.take_effect(pending, version)],
+            Some(staging) => match self.commit_batch(&pending, staging, version) {
+                Ok(parts) => parts,
+                // Who asked for it has lost a right meanwhile.
+                Err(error) => return self.schema_abort(id, &error.to_string(), version),
+            },
+        };
+        self.schema.make_mut().finish(id, None);
+        let changes = |part: PendingChange| [Change::Table(part.table), Change::SchemaCommitted(Arc::new(part))];
+        Ok(parts.into_iter().flat_map(changes).collect())
+    }
+
+    /// Makes one announced change hold, and gives it back.
+    pub(crate) fn take_effect(&mut self, pending: PendingChange, version: u64) -> PendingChange {
         let schema = self.schema.make_mut();
         schema.version = version;
-        schema.finish(id, None);
         let (mut stopped, mut gone) = (Vec::new(), Vec::new());
         match &pending.change {
             SchemaChange::CreateTable { table } => {
@@ -398,7 +433,7 @@ impl State {
                 schema.edit(table, version, |t| t.indexes.retain(|other| other.name != *index));
             }
             SchemaChange::Truncate { .. } => {
-                schema.truncated.insert(pending.table, id);
+                schema.truncated.insert(pending.table, pending.id);
             }
             SchemaChange::AlterTable { table, alteration } => {
                 stopped = schema.commit_alteration(table, alteration, version);
@@ -429,14 +464,14 @@ impl State {
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }
             | SchemaChange::DropRoutine { .. } => gone.extend(schema.commit_routine(&pending.change, version)),
+            SchemaChange::Batch { .. } => {}
         }
         if !stopped.is_empty() {
             let sequences = self.sequences.make_mut();
             stopped.iter().for_each(|id| sequences.stop(*id));
         }
         self.disown(gone.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
-        let table = Change::Table(pending.table);
-        Ok(vec![table, Change::SchemaCommitted(Arc::new(pending))])
+        pending
     }
 
     pub(crate) fn schema_abort(&mut self, id: SchemaId, reason: &str, version: u64) -> Changes {
@@ -445,6 +480,9 @@ impl State {
         let schema = self.schema.make_mut();
         schema.version = version;
         schema.finish(id, Some(reason.clone()));
+        if let Some(staging) = &pending.staging {
+            schema.abort_batch(staging, version);
+        }
         match &pending.change {
             SchemaChange::CreateTable { table } => {
                 let stopped = schema.forget_table(&table.name);

@@ -54,6 +54,7 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     }
 }
@@ -115,7 +116,7 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
             Op::SetInSync { replicaset, term, in_sync, promised }
         }
         13 if c % 16 == 0 => Op::Recover { lost: BTreeSet::from([instance]) },
-        13 if c % 16 == 1 => Op::RaiseFormat { format: Format(1 + b % 2) },
+        13 if c % 16 == 1 => Op::RaiseFormat { format: Format(1 + b % Format::NEWEST.0) },
         13 => Op::SetWeight { replicaset, weight: u32::from(b % 3) },
         14 => Op::AddTier { tier: tier(["default", "hot", "bad name"][usize::from(a % 3)], u32::from(b % 4)) },
         15 => Op::PutSetting {
@@ -125,6 +126,10 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
         16 if c % 4 == 0 => {
             let by = pick(state.access.roles.keys().copied(), a / 8, ADMIN);
             Op::ChangeAccess { change: access_change(state, Target::Table(table_name), a, b), by }
+        }
+        17 if a % 4 == 0 => {
+            let changes = [(b, c), (c, a), (15, b)].map(|(b, c)| schema_change(table_name.clone(), b, c)).to_vec();
+            Op::SchemaPrepare { change: SchemaChange::Batch { changes, based_on: vec![] }, timeout_ms: 0, by: ADMIN }
         }
         16 | 17 => Op::SchemaPrepare {
             change: schema_change(table_name, b, c),
@@ -183,7 +188,7 @@ fn access_change(state: &State, on: Target, a: u8, b: u8) -> AccessChange {
     }
 }
 
-fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
+pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
     let index = Index { id: 0, name: format!("x{}", c % 3), columns: vec![usize::from(c % 3)], unique: false };
     let view = format!("v{}", c % 3);
     match b % 16 {
@@ -241,6 +246,7 @@ fn alteration(c: u8) -> Alteration {
     let program = Program { text: "more IS NULL".into(), steps: vec![Step::Column(usize::from(c % 4)), Step::IsNull] };
     match c % 9 {
         0 => Alteration::AddColumn { column: Column::new("more", ColumnType::Text, true) },
+        1 | 8 if c > 127 => Alteration::Convert { column, ty: ColumnType::Boolean, using: program },
         1 => Alteration::DropColumn { column },
         2 => Alteration::RenameColumn { from: column, to: "other".into() },
         3 => Alteration::RenameTable { to: format!("t{}", c % 4) },

@@ -72,9 +72,10 @@ fn write_rows<'t>(
 ///
 /// Errors: as `write_result`.
 pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8], out: &mut Vec<u8>) -> Result<()> {
-    if projection.is_none() && layout.is_shown_as_stored {
-        let mut fields = Reader::new(tuple);
-        fields.array_len()?;
+    let mut fields = Reader::new(tuple);
+    // A storage that is ahead of this router may have more columns.
+    let has_same_width = fields.array_len()? == layout.width() + layout.table.stored_offset();
+    if projection.is_none() && layout.is_shown_as_stored && has_same_width {
         if layout.is_sharded() {
             fields.skip()?;
         }

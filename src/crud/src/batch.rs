@@ -13,7 +13,6 @@ use crate::update::check_tuple;
 use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, Failure, Mode, Op, Verb};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Engine, Error, Result, TableId};
-use std::borrow::Cow;
 use std::cell::RefCell;
 
 /// Rows in one many-row operation.
@@ -58,6 +57,16 @@ pub trait Store {
 /// The tables that exist on this instance.
 pub trait Tables {
     fn layout(&self, id: TableId) -> Option<&Layout>;
+
+    /// Errors: `SchemaChanged` when the table has a definition by now that refuses requests made for this one.
+    fn check_present(&self, _layout: &Layout) -> Result<()> {
+        Ok(())
+    }
+
+    /// The error for a table without a layout.
+    fn why_not(&self, id: TableId) -> Error {
+        no_such_table(id)
+    }
 }
 
 /// Answers in the order of the operations: `ends[i]` is where answer i ends in `bytes`.
@@ -262,7 +271,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return self.atomically(|batch| batch.transaction(op.payload, out));
         }
         let tables = self.tables;
-        let layout = tables.layout(op.table).ok_or_else(|| no_such_table(op.table))?;
+        let layout = layout_for(tables.layout(op.table).ok_or_else(|| tables.why_not(op.table))?, &op)?;
         let mut payload = op.payload;
         if op.verb.is_write() {
             check_version(layout, op.version)?;
@@ -377,7 +386,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Writes a row; returns whether it was written.
     fn write_row(&mut self, layout: &Layout, verb: Verb, tuple: &[u8]) -> Result<bool> {
         self.begin_write(layout, tuple)?;
-        let whole = whole(layout, tuple)?;
+        let whole = layout.completed(tuple)?;
         let (tuple, space) = (&*whole, layout.table.id);
         match verb {
             Verb::Insert => self.store.insert(space, tuple)?,
@@ -455,7 +464,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return self.store.update(space, key, operations, out);
         }
         self.atomically(|batch| {
-            batch.pad(layout, key)?;
+            pad(&mut batch.store, layout, key)?;
             let start = out.len();
             let is_found = batch.store.update(space, key, operations, out)?;
             if is_found {
@@ -463,24 +472,22 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                     out.truncate(start);
                     batch.store.update(space, key, &kept, out)?;
                 }
-                layout.verify(&out[start..])?;
+                batch.complete_update(layout, &out[start..])?;
             }
             Ok(is_found)
         })
     }
 
-    /// Gives a row the columns that came later than it: Tarantool updates only what is there.
-    fn pad(&mut self, layout: &Layout, key: &[u8]) -> Result<()> {
-        if !layout.has_added_columns() {
-            return Ok(());
+    /// Verifies the row that an update has left, and derives its columns anew.
+    fn complete_update(&mut self, layout: &Layout, tuple: &[u8]) -> Result<()> {
+        if !layout.has_derived_columns() {
+            return layout.verify(tuple);
         }
-        let mut tuple = Vec::new();
-        if self.store.get(layout.table.id, key, &mut tuple)?
-            && let Some(padded) = layout.padded(&tuple)?
-        {
-            self.store.replace(layout.table.id, &padded)?;
+        if layout.table.engine == Engine::Vinyl {
+            // The change may have been committed while the row was read, and others write these columns by now.
+            self.tables.check_present(layout)?;
         }
-        Ok(())
+        self.store.replace(layout.table.id, &layout.completed(tuple)?)
     }
 
     /// Tarantool's own upsert only logs what goes wrong in its operations; this one returns it.
@@ -490,7 +497,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let result = self.update_if_there(layout, key, operations, check, &mut scratch);
         self.scratch = scratch;
         if !result? {
-            self.store.insert(layout.table.id, &whole(layout, tuple)?)?;
+            self.store.insert(layout.table.id, &layout.completed(tuple)?)?;
         }
         Ok(())
     }
@@ -611,15 +618,31 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let result = result.and_then(|is_same| match (is_same, verb) {
             (false, _) => Err(changed_meanwhile(layout)),
             (true, Verb::Delete) => self.store.delete(space, key, None),
-            (true, _) => self.pad(layout, key).and_then(|()| {
+            (true, _) => pad(&mut self.store, layout, key).and_then(|()| {
                 let is_found = self.store.update(space, key, operations, &mut scratch)?;
-                layout.verify(&scratch)?;
+                self.complete_update(layout, &scratch)?;
                 Ok(is_found)
             }),
         });
         self.scratch = scratch;
         result.map(|_| true)
     }
+}
+
+/// Gives a row the columns that came later than it: Tarantool updates only what is there.
+///
+/// Errors: those of the store.
+pub fn pad(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
+    if !layout.has_added_columns() {
+        return Ok(());
+    }
+    let mut tuple = Vec::new();
+    if store.get(layout.table.id, key, &mut tuple)?
+        && let Some(padded) = layout.padded(&tuple)?
+    {
+        store.replace(layout.table.id, &padded)?;
+    }
+    Ok(())
 }
 
 /// What keeps a batch from its answers.
@@ -639,12 +662,14 @@ fn not_answered(cause: &Error, has_written: bool) -> Error {
         .with_hint("do not send it again; read what it was to answer")
 }
 
-/// A tuple that is to be stored: verified, and with the columns that came while it was on its way.
-fn whole<'t>(layout: &Layout, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
-    let padded = if layout.has_added_columns() { layout.padded(tuple)? } else { None };
-    let whole = padded.map_or(Cow::Borrowed(tuple), Cow::Owned);
-    layout.verify(&whole)?;
-    Ok(whole)
+/// The definition that an operation is run by.
+///
+/// Errors: `SchemaChanged` when it was made for columns that have been converted since.
+fn layout_for<'l>(layout: &'l Layout, op: &Op<'_>) -> Result<&'l Layout> {
+    layout.table.check_request(op.version).map(|()| layout).or_else(|error| {
+        let interim = layout.interim.as_deref().filter(|interim| interim.table.check_request(op.version).is_ok());
+        interim.filter(|_| op.writes_whole_rows().unwrap_or(false)).ok_or(error)
+    })
 }
 
 /// Whether the stored tuple has the values of `expected`, an array of field number and value in turns.
@@ -675,9 +700,9 @@ fn changed_meanwhile(layout: &Layout) -> Error {
     Error::new(Code::Conflict, format!("a row of table \"{}\" changed while the statement ran", layout.table.name))
 }
 
-/// Refuses a write made for a later definition than this instance has: what it would be checked against may not hold any
+/// Refuses a request made for a later definition than this instance has: what it would be checked against may not hold any
 /// more, and what has to hold now is not known here.
-fn check_version(layout: &Layout, version: u64) -> Result<()> {
+pub fn check_version(layout: &Layout, version: u64) -> Result<()> {
     if layout.table.version >= version {
         return Ok(());
     }
@@ -685,7 +710,8 @@ fn check_version(layout: &Layout, version: u64) -> Result<()> {
     Err(Error::new(Code::SchemaChanged, message))
 }
 
-fn no_such_table(id: TableId) -> Error {
+/// Why a table is not served just now.
+pub fn no_such_table(id: TableId) -> Error {
     let message = format!("table {id} is not on this instance: it was dropped, is not here yet, or is being emptied");
     Error::new(Code::SchemaChanged, message)
 }

@@ -6,6 +6,7 @@ use crate::compare::field_of;
 use model::msgpack::{self, Reader};
 use model::program::Surroundings;
 use model::{Code, Durability, Error, Result, Table, Value};
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ pub struct Layout {
     pub is_shown_as_stored: bool,
     /// Positions of the columns that users see.
     pub visible: Vec<usize>,
+    /// The interim definition that this one has followed: whole rows that were on their way are completed by it.
+    pub interim: Option<Arc<Layout>>,
     /// Whether rows are checked for more than box checks.
     is_strict: bool,
     /// For columns that came later the stored value in rows from before; empty for the others.
@@ -51,6 +54,7 @@ impl Layout {
             is_shown_as_stored: is_plain && cells.iter().all(|cell| !cell.is_temporal()),
             positions: visible.iter().map(|at| (table.columns[*at].name.as_str().into(), *at)).collect(),
             is_strict: table.is_checked(),
+            interim: None,
             visible,
             fills,
             cells,
@@ -58,6 +62,13 @@ impl Layout {
             sharding,
             table,
         }
+    }
+
+    /// The layout of a definition that follows another one of the same table.
+    pub fn after(before: &Arc<Layout>, table: Arc<Table>) -> Self {
+        let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
+        let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
+        Self { interim, ..Self::new(table) }
     }
 
     /// Whether rows are spread over buckets.
@@ -142,6 +153,29 @@ impl Layout {
         padded.extend_from_slice(fields.rest());
         missing.iter().for_each(|fill| padded.extend_from_slice(fill));
         Ok(Some(padded))
+    }
+
+    /// Whether a pending change derives columns from the others.
+    pub fn has_derived_columns(&self) -> bool {
+        !self.table.rewrites.derived.is_empty()
+    }
+
+    /// A tuple as it is to be stored: with the columns that came later than it, derived ones computed, and verified.
+    ///
+    /// Errors: those of `padded` and `verify`.
+    pub fn completed<'t>(&self, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
+        let padded = if self.has_added_columns() { self.padded(tuple)? } else { None };
+        let whole = padded.map_or(Cow::Borrowed(tuple), Cow::Owned);
+        self.verify(&whole)?;
+        let Some(first) = self.table.rewrites.derived.keys().next() else { return Ok(whole) };
+        let mut fields = Reader::new(&whole);
+        fields.array_len()?;
+        (0..first + self.table.stored_offset()).try_for_each(|_| fields.skip())?;
+        let mut completed = whole[..whole.len() - fields.rest().len()].to_vec();
+        for value in self.table.rewrites.derive(&StoredRow { layout: self, tuple: &whole })?.derived.values() {
+            value.write_stored(&mut completed);
+        }
+        Ok(Cow::Owned(completed))
     }
 
     /// Whether older tuples may lack columns.

@@ -33,6 +33,13 @@ impl<'a> RowWriter<'a> {
         if given > self.layout.visible.len() {
             return Err(self.wrong_width(given));
         }
+        if !self.layout.table.rewrites.order.is_empty() {
+            let mut by_position = vec![None; columns.len()];
+            for position in &self.layout.visible[..given] {
+                by_position[*position] = Some(reader.raw()?);
+            }
+            return self.row_by_position(&by_position, out);
+        }
         let start = self.begin(self.layout.width(), out);
         let mut left = given;
         for (position, column) in columns.iter().enumerate() {
@@ -77,6 +84,12 @@ impl<'a> RowWriter<'a> {
                 return Err(Error::new(Code::Argument, format!("column \"{name}\" is given twice")));
             }
         }
+        self.row_by_position(&given, out)
+    }
+
+    /// Appends the tuple of values as they were sent, each at its column's position.
+    fn row_by_position(&self, given: &[Option<&[u8]>], out: &mut Vec<u8>) -> Result<BucketId> {
+        let columns = &self.layout.table.columns;
         let start = self.begin(columns.len(), out);
         for (position, column) in columns.iter().enumerate() {
             match (given[position], &column.default) {

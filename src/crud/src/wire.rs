@@ -109,6 +109,22 @@ impl<'a> Op<'a> {
     pub fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
+
+    /// Whether it only inserts or replaces rows, and reads no value of those that are there.
+    ///
+    /// Errors: `Argument` for a broken payload.
+    pub fn writes_whole_rows(&self) -> Result<bool> {
+        let is_whole = |verb| matches!(verb, Verb::Insert | Verb::InsertOrSkip | Verb::Replace | Verb::Rows);
+        if self.verb != Verb::Changes {
+            return Ok(is_whole(self.verb));
+        }
+        let mut changes = self.payload;
+        (0..changes.array_len()?).try_fold(true, |are_whole, _| {
+            let mut change = Reader::new(changes.raw()?);
+            change.array_len()?;
+            Ok(are_whole && is_whole(read_verb(&mut change)?))
+        })
+    }
 }
 
 impl Mode {

@@ -87,7 +87,7 @@ doors! {
     discover join raft propose report table_exists catch_up
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
-    move_pull move_release access access_applied script lua
+    move_pull move_release access access_applied schema_applied script lua
 }
 
 /// What `require('picodata')` runs: the facade, a Lua file under another name. It can not be found as `picodata`

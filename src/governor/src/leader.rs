@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_schema_change_does_not_age_while_the_machine_is_suspended() {
         let change = SchemaChange::DropTable { table: "t".into(), cascade: false };
-        let pending = PendingChange { id: 1, change, table: 1024, index: 1, timeout_ms: 100 };
+        let pending = PendingChange { id: 1, change, table: 1024, index: 1, timeout_ms: 100, staging: None };
         let mut schema = Schema::default();
         schema.pending = Some(pending);
         let state = State { schema: Shared::new(schema), ..State::default() };

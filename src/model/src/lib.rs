@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod comparand;
+pub mod conversion;
 pub mod decimal;
 pub mod error;
 pub mod format;
@@ -23,6 +24,7 @@ pub mod value;
 
 pub use access::{AccessChange, Audited, Need, Rights, RoleId, Target, Verifier};
 pub use comparand::Comparand;
+pub use conversion::Rewrites;
 pub use decimal::Decimal;
 pub use error::{Code, Error, Result};
 pub use format::Format;

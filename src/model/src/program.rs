@@ -5,6 +5,7 @@
 //! checked its types; here are the meanings, which are SQL's: NULL is unknown, integers do not wrap around, decimals
 //! are exact.
 
+use crate::conversion::convert;
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
 use crate::temporal::MICROS_PER_DAY;
@@ -36,6 +37,11 @@ pub enum Step {
     /// A random UUID.
     NewUuid,
     Cast(ColumnType),
+    /// The cast of a column that changes its type: see `conversion::convert`.
+    Convert {
+        from: Option<ColumnType>,
+        to: ColumnType,
+    },
     Negate,
     Not,
     IsNull,
@@ -169,6 +175,7 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (Step::IsTruth(wanted), value) => Ok(Value::Boolean(value == Value::Boolean(*wanted))),
         (_, Value::Null) => Ok(Value::Null),
         (Step::Cast(ty), value) => value.coerce(*ty),
+        (Step::Convert { from, to }, value) => convert(value, *from, *to),
         (Step::Not, Value::Boolean(b)) => Ok(Value::Boolean(!b)),
         (Step::Negate, value) => arithmetic(&Step::Subtract, Value::Integer(0), value),
         (Step::Absolute, value) if is_negative(&value) => arithmetic(&Step::Subtract, Value::Integer(0), value),

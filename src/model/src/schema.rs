@@ -1,10 +1,10 @@
 //! Schema changes as SQL and Lua ask for them and the catalog carries them out, and what there is beside tables.
 
 use crate::error::{Code, Error, Result};
-use crate::program::{Program, Step};
+use crate::program::Program;
 use crate::routine::Routine;
 use crate::sequence::Sequence;
-use crate::table::{Check, Column, Durability, Generated, Index, Table};
+use crate::table::{Check, Column, Distribution, Durability, Generated, Index, Table};
 use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,12 @@ pub enum SchemaChange {
     DropRoutine {
         name: String,
     },
+    /// Changes that build on one another, and take effect together or not at all. None of them is a batch.
+    Batch {
+        changes: Vec<SchemaChange>,
+        /// Names and versions of the tables whose columns the changes name by position.
+        based_on: Vec<(String, u64)>,
+    },
 }
 
 /// One change of a table's definition.
@@ -113,6 +119,16 @@ pub enum Alteration {
         column: String,
         ty: ColumnType,
     },
+    /// To any type, as part of a batch: `using` gives each row's new value. The column loses its default.
+    Convert {
+        column: String,
+        ty: ColumnType,
+        using: Program,
+    },
+    /// For a table without rows that was made without one, as part of a batch.
+    AddPrimaryKey {
+        columns: Vec<String>,
+    },
     RenameIndex {
         from: String,
         to: String,
@@ -157,7 +173,28 @@ impl SchemaChange {
             | SchemaChange::DropSequence { name }
             | SchemaChange::RenameRoutine { name, .. }
             | SchemaChange::DropRoutine { name } => name,
+            SchemaChange::Batch { changes, .. } => changes.first().map_or("", SchemaChange::subject),
         }
+    }
+
+    /// The changes of a batch; any other change is its only part.
+    pub fn parts(&self) -> &[SchemaChange] {
+        match self {
+            SchemaChange::Batch { changes, .. } => changes,
+            change => std::slice::from_ref(change),
+        }
+    }
+
+    /// Whether the change is carried out as a batch.
+    pub fn is_batch(&self) -> bool {
+        matches!(
+            self,
+            SchemaChange::Batch { .. }
+                | SchemaChange::AlterTable {
+                    alteration: Alteration::Convert { .. } | Alteration::AddPrimaryKey { .. },
+                    ..
+                }
+        )
     }
 
     /// Whether the change concerns the catalog alone: no master has to build or to check anything before it holds.
@@ -208,17 +245,22 @@ impl Alteration {
     pub fn apply(&self, table: &mut Table) -> Result<()> {
         match self {
             Alteration::AddColumn { column } => table.columns.push(column.clone()),
-            Alteration::DropColumn { column } => {
-                let at = table.require_column(column)?;
-                let slot = &mut table.columns[at];
-                let (ty, added) = (slot.ty, slot.added.take());
-                *slot = Column::new(format!("_pico_dropped_{at}"), ty, true);
-                (slot.hidden, slot.added) = (true, added);
+            Alteration::DropColumn { column } => drop_column(table, table.require_column(column)?),
+            Alteration::Convert { column, ty, using } => {
+                let (at, successor) = (table.require_column(column)?, table.columns.len());
+                let converted = Column::new(column, *ty, table.columns[at].nullable);
+                drop_column(table, at);
+                table.columns.push(Column { added: Some(Value::Null), loose: true, ..converted });
+                let indexed = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
+                indexed.filter(|position| **position == at).for_each(|position| *position = successor);
+                table.rewrites.succeed(at, successor);
+                table.rewrites.derived.insert(successor, using.clone());
             }
             Alteration::RenameColumn { from, to } => {
                 let at = table.require_column(from)?;
                 table.columns[at].name.clone_from(to);
             }
+            Alteration::AddPrimaryKey { columns } => add_primary_key(table, columns)?,
             Alteration::RenameTable { .. } => {}
             Alteration::SetDefault { column, default, generated } => {
                 let at = table.require_column(column)?;
@@ -263,15 +305,32 @@ impl Alteration {
     pub fn new_check(&self, table: &Table) -> Result<Option<Check>> {
         match self {
             Alteration::AddCheck { check } => Ok(Some(check.clone())),
-            Alteration::SetNotNull { column } => {
-                let position = table.require_column(column)?;
-                let steps = vec![Step::Column(position), Step::IsNull, Step::Not];
-                let program = Program { text: format!("\"{column}\" IS NOT NULL"), steps };
-                Ok(Some(Check { name: format!("{column} NOT NULL"), program }))
-            }
+            Alteration::SetNotNull { column } => Ok(Some(Check::not_null(column, table.require_column(column)?))),
             _ => Ok(None),
         }
     }
+}
+
+/// The column keeps its position, hidden.
+fn drop_column(table: &mut Table, at: usize) {
+    let slot = &mut table.columns[at];
+    *slot = slot.dropped(at);
+}
+
+/// The hidden key goes. A table that was sharded by it is sharded by the new one.
+fn add_primary_key(table: &mut Table, columns: &[String]) -> Result<()> {
+    let new: Vec<usize> = columns.iter().map(|name| table.require_column(name)).collect::<Result<_>>()?;
+    new.iter().for_each(|at| table.columns[*at].nullable = false);
+    if let Some(row_id) = table.primary_key.iter().copied().find(|at| table.columns[*at].hidden) {
+        drop_column(table, row_id);
+        if let Distribution::Sharded { key, .. } = &mut table.distribution
+            && key.contains(&row_id)
+        {
+            key.clone_from(&new);
+        }
+    }
+    table.primary_key = new;
+    Ok(())
 }
 
 impl View {

@@ -1,8 +1,9 @@
 //! Table definitions: what the catalog replicates, the `sql` crate plans on, and the module makes box spaces from.
 
+use crate::conversion::Rewrites;
 use crate::error::{Code, Error, Result, nearest};
 use crate::ids::{TableId, TierName};
-use crate::program::{Program, Surroundings};
+use crate::program::{Program, Step, Surroundings};
 use crate::sequence::Sequence;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -105,6 +106,12 @@ impl Column {
         Self { name, ty, nullable, default: None, generated: None, hidden: false, added: None, loose: false }
     }
 
+    /// What keeps the column's position when users do not have it.
+    pub fn dropped(&self, position: usize) -> Self {
+        let bare = Column::new(format!("_pico_dropped_{position}"), self.ty, true);
+        Self { hidden: true, added: self.added.clone(), ..bare }
+    }
+
     /// Whether only the cluster gives the column's numbers.
     pub fn is_always_generated(&self) -> bool {
         matches!(self.generated, Some(Generated::Identity { always: true, .. }))
@@ -131,6 +138,17 @@ impl Generated {
 pub struct Check {
     pub name: String,
     pub program: Program,
+}
+
+impl Check {
+    /// NOT NULL as a condition, for as long as the rows that are there are checked.
+    pub fn not_null(column: &str, position: usize) -> Self {
+        let steps = vec![Step::Column(position), Step::IsNull, Step::Not];
+        Self {
+            name: format!("{column} NOT NULL"),
+            program: Program { text: format!("\"{column}\" IS NOT NULL"), steps },
+        }
+    }
 }
 
 /// A secondary index. In a sharded table it is local to each replicaset, so a unique one must contain the sharding key.
@@ -174,6 +192,8 @@ pub struct Table {
     pub checks: Vec<Check>,
     #[serde(default)]
     pub durability: Durability,
+    #[serde(default, skip_serializing_if = "Rewrites::is_none")]
+    pub rewrites: Rewrites,
 }
 
 /// The hidden primary key of a table that was made without one.
@@ -207,9 +227,21 @@ impl Table {
         self.columns.iter().position(|column| column.name == name && !column.hidden)
     }
 
-    /// The columns that users see.
+    /// The positions of the columns that users see, in the order that they see them.
     pub fn visible(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.columns.len()).filter(|at| !self.columns[*at].hidden)
+        let positions = (0..self.columns.len()).map(|place| self.rewrites.position(place));
+        positions.filter(|at| self.columns.get(*at).is_some_and(|column| !column.hidden))
+    }
+
+    /// Errors: `SchemaChanged` when a request made for this version of the definition has to be made anew.
+    pub fn check_request(&self, version: u64) -> Result<()> {
+        if version >= self.rewrites.version_min {
+            return Ok(());
+        }
+        Err(Error::new(
+            Code::SchemaChanged,
+            format!("columns of table \"{}\" changed while a request used it", self.name),
+        ))
     }
 
     /// Whether users see all columns.
@@ -224,13 +256,16 @@ impl Table {
 
     /// Whether rows must be checked for more than what box's format says.
     pub fn is_checked(&self) -> bool {
-        !self.checks.is_empty() || self.columns.iter().any(|column| column.loose && !column.nullable)
+        !self.checks.is_empty()
+            || !self.rewrites.derived.is_empty()
+            || self.columns.iter().any(|column| column.loose && !column.nullable)
     }
 
     /// Checks a row's values against NOT NULL and the CHECK constraints.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
     pub fn check_row(&self, row: &dyn Surroundings) -> Result<()> {
+        let row = &self.rewrites.derive(row)?;
         for (position, column) in self.columns.iter().enumerate() {
             if column.loose && !column.nullable && row.column(position)?.is_null() {
                 let message = format!("column \"{}\" of table \"{}\" can not be null", column.name, self.name);

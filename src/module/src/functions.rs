@@ -92,6 +92,7 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (node::raft::messages::DOOR, node::raft::messages::serve),
     (node::propose::DOOR, node::propose::serve),
     (node::schema_change::CATCH_UP_DOOR, node::schema_change::serve_catch_up),
+    (node::schema_change::APPLIED_DOOR, node::schema_change::serve_applied),
     (node::awake::AWAKE_DOOR, node::awake::serve),
     (node::table_exists::DOOR, node::table_exists::serve),
 ];

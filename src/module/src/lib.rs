@@ -60,9 +60,10 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
             &[
                 (c"call", host::lua::call),
                 (c"follower_connected", net::follower::follower_connected),
-                (c"schema_changed", schema::reconciler::schema_changed),
+                (c"schema_changed", schema::inspector::schema_changed),
                 (c"row_changed", storage::watching::row_changed),
                 (c"space_truncated", storage::watching::space_truncated),
+                (c"index_begins", storage::undo::index_begins),
                 (c"execute", query::execute::execute),
                 (c"atomic", crud::atomic::atomic),
                 (c"check_login", access::logins::check_login),

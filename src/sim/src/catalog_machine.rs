@@ -203,6 +203,7 @@ pub fn table(name: &str, is_global: bool) -> Table {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     }
 }

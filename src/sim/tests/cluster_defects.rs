@@ -72,7 +72,7 @@ fn a_new_master_that_blames_its_followers_is_left_without_them() {
 /// time before; the master had answered writes without it meanwhile.
 #[test]
 fn promises_of_before_count_members_in_that_lack_writes() {
-    assert_noticed(Defect::TrustsOldPromises, 1601..=1700, "acknowledged");
+    assert_noticed(Defect::TrustsOldPromises, 2351..=2450, "acknowledged");
 }
 
 /// Takes two of three voters that have diverged at once: few seeds have that.

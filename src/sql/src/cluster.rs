@@ -6,6 +6,7 @@
 use crate::columns::Columns;
 use crate::front::routine::Given;
 use async_trait::async_trait;
+use futures::future::{BoxFuture, ready};
 use model::{
     AccessChange, BucketId, Code, ColumnType, Error, InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange,
     Sequence, Table, TableId, Target, TierName, Value, View,
@@ -23,6 +24,8 @@ pub const INFORMATION_SCHEMA: &str = "information_schema";
 
 /// Names and types.
 pub type SystemColumns = &'static [(&'static str, ColumnType)];
+/// Rows of a system table, for which other instances may have to be asked.
+pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
 
 /// One version of the schema and of the placement of data. It does not change while a statement holds it.
 pub trait Schema: Send + Sync + std::fmt::Debug {
@@ -43,8 +46,22 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         None
     }
     /// Its rows, as who asks may see them.
-    fn system_rows(&self, _schema: &str, _name: &str) -> Vec<Vec<Value>> {
-        Vec::new()
+    fn system_rows(&self, _schema: &str, _name: &str) -> SystemRows {
+        Box::pin(ready(Ok(Vec::new())))
+    }
+    /// Whether all instances know batches of changes.
+    fn takes_batches(&self) -> bool {
+        true
+    }
+    /// The schema as it would be if who asks made this change.
+    ///
+    /// Errors: what the change would be refused with.
+    fn after(&self, _change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        Err(for_queries_only())
+    }
+    /// Errors: `AccessDenied` when who asks lacks a right in this schema.
+    fn judge(&self, _needs: &[Need]) -> Result<()> {
+        Ok(())
     }
     /// Whether there are views at all.
     fn has_views(&self) -> bool {
@@ -258,7 +275,7 @@ pub fn move_row(
 ) -> Result<()> {
     let row: Vec<Value> = if let RowChange::Insert { row } = &new { row.clone() } else { Vec::new() };
     let value = |at: usize| row.get(at).cloned().unwrap_or(Value::Null);
-    let others = (0..table.columns.len()).filter(|at| !table.primary_key.contains(at));
+    let others = (0..table.columns.len()).filter(|at| !table.primary_key.contains(at) && !table.columns[*at].hidden);
     let undo = RowChange::Delete {
         key: table.primary_key.iter().map(|at| value(*at)).collect(),
         expected: others.map(|at| (at, value(at))).collect(),

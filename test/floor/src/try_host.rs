@@ -83,7 +83,7 @@ fn transactions(call: &mut Call<'_>) -> Result<()> {
     space.insert(&row(3))?;
     drop(dropped);
     assert_eq!(space.len(0)?, 1);
-    Transaction::begin()?.rollback();
+    drop(Transaction::begin()?);
 
     let yielded = Transaction::begin()?;
     space.insert(&row(4))?;

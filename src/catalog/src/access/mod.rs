@@ -386,6 +386,8 @@ impl State {
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
+            // Its changes are judged one by one.
+            SchemaChange::Batch { .. } => return Ok(()),
             SchemaChange::DropSequence { name } => Target::Sequence(name.clone()),
             SchemaChange::RenameRoutine { name, .. } | SchemaChange::DropRoutine { name } => {
                 Target::Routine(name.clone())

@@ -40,6 +40,22 @@ impl SystemTable {
     }
 }
 
+/// The statements that run. The catalog has none of its rows: all instances are asked for them.
+pub const QUERIES: SystemTable = SystemTable::own(
+    "_pico_query",
+    &[
+        ("id", TEXT),
+        ("instance", TEXT),
+        ("session", NUMBER),
+        ("user_name", TEXT),
+        ("text", TEXT),
+        ("seconds", ColumnType::Double),
+        ("seconds_left", ColumnType::Double),
+    ],
+    |_, _| Vec::new(),
+);
+
+/// The tables whose rows come from the catalog.
 pub fn all() -> impl Iterator<Item = &'static SystemTable> {
     members::TABLES.iter().chain(objects::TABLES).chain(roles::TABLES).chain(information::TABLES)
 }
@@ -48,7 +64,7 @@ impl State {
     /// The system's table of a name. What a user called so before the system had it goes first.
     pub fn system_table(&self, schema: &str, name: &str) -> Option<&'static SystemTable> {
         let is_users = || self.schema.tables.contains_key(name) || self.schema.views.contains_key(name);
-        let found = all().find(|table| table.schema == schema && table.name == name);
+        let found = all().chain([&QUERIES]).find(|table| table.schema == schema && table.name == name);
         found.filter(|_| schema != PUBLIC || !is_users())
     }
 }

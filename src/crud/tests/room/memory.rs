@@ -47,6 +47,7 @@ pub fn colors() -> Layout {
         indexes: vec![],
         state: TableState::Operable,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     }))
 }
@@ -64,6 +65,7 @@ pub fn table(columns: Vec<Column>) -> Table {
         indexes: vec![],
         state: TableState::Operable,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let mut steps: Vec<Step> = view.state.placement.moves.values().filter_map(|record| give_up(view, record)).collect();
-    if view.state.settings.boolean(Setting::Balance) {
+    if view.state.settings.boolean(Setting::Balance) && !view.state.holds_moves_back() {
         steps.extend(view.state.topology.tiers.values().flat_map(|tier| start(view, tier)));
     }
     steps

@@ -23,7 +23,9 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
         return vec![Step::ApplySchema { id, instances: masters }];
     }
     let replicas = behind(view, pending, Instance::is_online);
-    if !replicas.is_empty() {
+    // A replica that is asked before its master has checked the rows would count as done when it takes over.
+    let have_masters = view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some());
+    if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }
     if unready.is_empty() {

@@ -420,6 +420,7 @@ pub fn create_table(name: &str) -> Op {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     };
     Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, timeout_ms: 0, by: model::access::ADMIN }

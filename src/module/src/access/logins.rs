@@ -16,6 +16,9 @@ use model::{AccessChange, Code, Error, Result};
 use std::cell::{Cell, OnceCell};
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
+use wire::message::decode;
+
+const LUA: setup::Part = setup::Part { name: "picodata.logins", source: include_str!("logins.lua") };
 
 /// How soon what failed is tried again.
 const RETRY_MS: u64 = 200;
@@ -70,18 +73,44 @@ fn follow(node: &Node) -> Result<()> {
     }
     node.schema_work.run(Deadline::NEVER, || {
         let Some(wanted) = wanted() else { return Ok(()) };
-        let mut args = Vec::new();
-        write_array_len(&mut args, 2);
-        write_users(&node.state(), &mut args);
-        let names: Vec<&str> = door::names().into_iter().filter(|name| door::is_for_users(name)).collect();
-        write_array_len(&mut args, names.len());
-        names.iter().for_each(|name| write_str(&mut args, name));
-        setup::call("set_users", &args)?;
+        setup::call_in(&LUA, "set_users", &users_and_functions(&node.state()))?;
         WRITTEN.set(wanted);
         Ok(())
     })?;
     node.storage_changed.notify_all();
     Ok(())
+}
+
+/// The same after somebody has changed them by hand.
+///
+/// Errors: Tarantool's.
+pub fn mend(node: &Node) -> Result<()> {
+    WRITTEN.set((0, 0));
+    follow(node)
+}
+
+/// Tarantool's users, their grants and our functions as one text, and how they differ from the catalog.
+///
+/// Errors: Tarantool's.
+pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
+    decode(&setup::call_in(&LUA, "inspect", &users_and_functions(state))?)
+}
+
+/// The names of the users that somebody made by hand on this replicaset.
+///
+/// Errors: Tarantool's.
+pub fn made_by_hand() -> Result<Vec<String>> {
+    decode(&setup::call_in(&LUA, "made_by_hand", &[0x90])?)
+}
+
+fn users_and_functions(state: &State) -> Vec<u8> {
+    let mut args = Vec::new();
+    write_array_len(&mut args, 2);
+    write_users(state, &mut args);
+    let names: Vec<&str> = door::names().into_iter().filter(|name| door::is_for_users(name)).collect();
+    write_array_len(&mut args, names.len());
+    names.iter().for_each(|name| write_str(&mut args, name));
+    args
 }
 
 /// Appends `[[id, name, hash], ...]` of those who log in to Tarantool; `admin` once its password is the catalog's.
@@ -115,11 +144,7 @@ pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
     let Some(name) = gives_login.filter(|name| !state.access.role(name).is_ok_and(|role| logs_in(role))) else {
         return Ok(());
     };
-    let answer = setup::call("made_by_hand", &[0x90])?;
-    let (mut reader, mut names) = (Reader::new(&answer), Vec::new());
-    for _ in 0..reader.array_len()? {
-        names.push(reader.str()?.to_owned());
-    }
+    let mut names = made_by_hand()?;
     names.retain(|known| known != name);
     let logins = state.access.roles.values().filter(|role| role.id >= ROLE_ID_FIRST && logs_in(role)).count();
     if names.is_empty() || logins + names.len() < LOGINS_MAX {
@@ -150,7 +175,7 @@ pub fn await_in_place(node: &Node, deadline: Deadline) -> Result<()> {
         let mut args = Vec::new();
         write_array_len(&mut args, 1);
         write_users(&state, &mut args);
-        let are_there = setup::call("has_users", &args).and_then(|answer| Reader::new(&answer).bool());
+        let are_there = setup::call_in(&LUA, "has_users", &args).and_then(|answer| Reader::new(&answer).bool());
         are_there.unwrap_or(false).then(|| SEEN.set(version))
     })
 }

@@ -21,7 +21,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) {
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshots();
-    write_map_len(out, 14);
+    write_map_len(out, 15);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
@@ -43,6 +43,11 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) {
     for replicaset in topology.replicasets.values() {
         write_replicaset(state, replicaset, out);
     }
+    let differs = topology.instances.values().filter(|instance| instance.is_online()).flat_map(|instance| {
+        let found = progress::lag(node, &instance.name).schema.into_iter().flat_map(|schema| schema.differs);
+        found.map(|what| format!("{}: {what}", instance.name))
+    });
+    texts(out, "differs", &differs.collect::<Vec<_>>());
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
@@ -68,11 +73,11 @@ fn write_move(m: &Move, out: &mut Vec<u8>) {
 fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consensus::Status, out: &mut Vec<u8>) {
     let replicaset = state.topology.replicasets.get(&instance.replicaset);
     let is_master = replicaset.is_some_and(|replicaset| replicaset.master.as_ref() == Some(&instance.name));
-    let Lag { entries, error, build } = match instance.state {
+    let Lag { entries, error, build, schema } = match instance.state {
         InstanceState::Expelled => Lag::default(),
         _ => progress::lag(node, &instance.name),
     };
-    write_map_len(out, 13);
+    write_map_len(out, 16);
     text(out, "name", Some(instance.name.as_str()));
     text(out, "state", Some(instance.state.name()));
     write_str(out, "master");
@@ -85,16 +90,13 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     write_bool(out, raft.membership.is_voter(instance.raft_id));
     write_str(out, "leaving");
     write_bool(out, !instance.stays() && instance.state != InstanceState::Expelled);
-    match entries {
-        Some(entries) => number(out, "log_behind", entries),
-        None => text(out, "log_behind", None),
-    }
+    optional_number(out, "log_behind", entries);
     text(out, "raft_error", error.as_deref());
     text(out, "build", build.as_ref().map(|build| build.version.as_str()));
-    match build {
-        Some(build) => number(out, "build_format", build.reads.0.into()),
-        None => text(out, "build_format", None),
-    }
+    optional_number(out, "build_format", build.map(|build| build.reads.0.into()));
+    optional_number(out, "schema_version", schema.as_ref().map(|schema| schema.version));
+    text(out, "schema_digest", schema.as_ref().map(|schema| format!("{:016x}", schema.digest)).as_deref());
+    texts(out, "users_by_hand", &schema.map_or_else(Vec::new, |schema| schema.users_by_hand));
 }
 
 fn write_replicaset(state: &State, replicaset: &Replicaset, out: &mut Vec<u8>) {
@@ -120,6 +122,19 @@ fn text(out: &mut Vec<u8>, key: &str, value: Option<&str>) {
     match value {
         Some(value) => write_str(out, value),
         None => write_nil(out),
+    }
+}
+
+fn texts(out: &mut Vec<u8>, key: &str, values: &[String]) {
+    write_str(out, key);
+    write_array_len(out, values.len());
+    values.iter().for_each(|value| write_str(out, value));
+}
+
+fn optional_number(out: &mut Vec<u8>, key: &str, value: Option<u64>) {
+    match value {
+        Some(value) => number(out, key, value),
+        None => text(out, key, None),
     }
 }
 

@@ -183,6 +183,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        rewrites: Default::default(),
         durability,
     };
     table.primary_key = positions(&table, &options.primary_key)?;

@@ -4,7 +4,7 @@
 //! one operation, in one transaction there. If rows are refused, the others are written all the same (or as the options
 //! say), and the call fails with an error that names those that were not, or lists them in its result.
 
-use super::{read_options, rights_to, table_of};
+use super::{across_change, read_options, rights_to, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::scatter::Rows;
 use crate::router::{self, TableRoute, global};
@@ -23,27 +23,27 @@ use std::rc::Rc;
 const TOLD_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Insert, false)
+    across_change(call, |call| write_many(call, Verb::Insert, false))
 }
 
 pub fn insert_object_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Insert, true)
+    across_change(call, |call| write_many(call, Verb::Insert, true))
 }
 
 pub fn replace_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Replace, false)
+    across_change(call, |call| write_many(call, Verb::Replace, false))
 }
 
 pub fn replace_object_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Replace, true)
+    across_change(call, |call| write_many(call, Verb::Replace, true))
 }
 
 pub fn upsert_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Upsert, false)
+    across_change(call, |call| write_many(call, Verb::Upsert, false))
 }
 
 pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
-    write_many(call, Verb::Upsert, true)
+    across_change(call, |call| write_many(call, Verb::Upsert, true))
 }
 
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.

@@ -11,11 +11,11 @@ pub mod one;
 pub mod select;
 
 use crate::access;
-use crate::host::Deadline;
+use crate::host::{Call, Deadline};
 use crate::router::{self, Snapshot, TableRoute};
 use ::crud::request::{Args, Options, Projection};
 use ::crud::wire::Verb;
-use model::{Result, Rights};
+use model::{Code, Result, Rights};
 use std::rc::Rc;
 
 /// The table that the first argument names, in the present catalog, for a caller that has these rights on it.
@@ -28,6 +28,19 @@ fn table_of(args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     access::check(&route.layout.table, needed)?;
     atomic::check(&route.layout.table, needed)?;
     Ok(Rc::clone(route))
+}
+
+/// Runs a handler, and once more when the pending schema change has outdated its request. The arguments are kept for
+/// that only while there is one: other calls do not pay for it.
+fn across_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
+    if !router::get()?.snapshot().is_changing {
+        return handler(call);
+    }
+    let args = call.copy();
+    match call.with_args(&args, &handler) {
+        Err(error) if error.code == Code::SchemaChanged => call.with_args(&args, &handler),
+        result => result,
+    }
 }
 
 /// What it takes to change rows so. Whoever names a row by its key reads that key, and may get the old row.

@@ -1,6 +1,6 @@
 //! Functions that touch one row.
 
-use super::{Shape, atomic, read_options, rights_to, table_of};
+use super::{Shape, across_change, atomic, read_options, rights_to, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
@@ -17,27 +17,27 @@ use std::rc::Rc;
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
-    write_row(call, Verb::Insert, false)
+    across_change(call, |call| write_row(call, Verb::Insert, false))
 }
 
 pub fn insert_object(call: &mut Call<'_>) -> Result<()> {
-    write_row(call, Verb::Insert, true)
+    across_change(call, |call| write_row(call, Verb::Insert, true))
 }
 
 pub fn replace(call: &mut Call<'_>) -> Result<()> {
-    write_row(call, Verb::Replace, false)
+    across_change(call, |call| write_row(call, Verb::Replace, false))
 }
 
 pub fn replace_object(call: &mut Call<'_>) -> Result<()> {
-    write_row(call, Verb::Replace, true)
+    across_change(call, |call| write_row(call, Verb::Replace, true))
 }
 
 pub fn upsert(call: &mut Call<'_>) -> Result<()> {
-    upsert_row(call, false)
+    across_change(call, |call| upsert_row(call, false))
 }
 
 pub fn upsert_object(call: &mut Call<'_>) -> Result<()> {
-    upsert_row(call, true)
+    across_change(call, |call| upsert_row(call, true))
 }
 
 /// An operation ready to leave, and what to do with its answer.
@@ -123,61 +123,67 @@ fn append_key(prepared: &mut Prepared, key: &[u8]) -> Result<Option<Range<usize>
 
 /// `get(table, key[, opts])`
 pub fn get(call: &mut Call<'_>) -> Result<()> {
-    let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, Rights::SELECT)?;
-    let key = args.required("the key")?;
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
-    let mut prepared = Prepared::new(route, deadline, shape);
-    prepared.head(Verb::Get, 0, 1);
-    let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-    if prepared.route.tier.is_none() {
-        let mut row = Vec::new();
-        let layout = &prepared.route.layout;
-        let is_found = global::read(layout, &prepared.operation[key], &mut row, prepared.deadline)?;
-        return prepared.reply(call, is_found.then_some(row.as_slice()));
-    }
-    let answer = prepared.execute(false)?;
-    prepared.reply(call, answer.done()?.first)
+    across_change(call, |call| {
+        let mut args = Args::new(call.name(), call.args())?;
+        let route = table_of(&mut args, Rights::SELECT)?;
+        let key = args.required("the key")?;
+        let (deadline, shape) = read_options(&args.options()?, &route)?;
+        let mut prepared = Prepared::new(route, deadline, shape);
+        prepared.head(Verb::Get, 0, 1);
+        let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
+        if prepared.route.tier.is_none() {
+            let mut row = Vec::new();
+            let layout = &prepared.route.layout;
+            let is_found = global::read(layout, &prepared.operation[key], &mut row, prepared.deadline)?;
+            return prepared.reply(call, is_found.then_some(row.as_slice()));
+        }
+        let answer = prepared.execute(false)?;
+        prepared.reply(call, answer.done()?.first)
+    })
 }
 
 /// `delete(table, key[, opts])`
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
-    let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_to(Verb::Delete))?;
-    let key = args.required("the key")?;
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
-    let mut prepared = Prepared::new(route, deadline, shape);
-    let flags = if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-    prepared.head(Verb::Delete, flags, 1);
-    let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-    if prepared.route.tier.is_none() {
-        let old = global::delete(&prepared.route.layout, &prepared.operation[key], prepared.deadline)?;
-        return prepared.reply(call, old.as_deref());
-    }
-    let answer = prepared.execute(true)?;
-    prepared.reply(call, answer.done()?.first)
+    across_change(call, |call| {
+        let mut args = Args::new(call.name(), call.args())?;
+        let route = table_of(&mut args, rights_to(Verb::Delete))?;
+        let key = args.required("the key")?;
+        let (deadline, shape) = read_options(&args.options()?, &route)?;
+        let mut prepared = Prepared::new(route, deadline, shape);
+        let flags = if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
+        prepared.head(Verb::Delete, flags, 1);
+        let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
+        if prepared.route.tier.is_none() {
+            let old = global::delete(&prepared.route.layout, &prepared.operation[key], prepared.deadline)?;
+            return prepared.reply(call, old.as_deref());
+        }
+        let answer = prepared.execute(true)?;
+        prepared.reply(call, answer.done()?.first)
+    })
 }
 
 /// `update(table, key, operations[, opts])`
 pub fn update(call: &mut Call<'_>) -> Result<()> {
-    let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_to(Verb::Update))?;
-    let (key, operations) = (args.required("the key")?, args.required("the operations")?);
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
-    let mut translated = Vec::new();
-    let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
-    let mut prepared = Prepared::new(route, deadline, shape);
-    let flags = if check { FLAG_CHECK } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-    prepared.head(Verb::Update, flags, 2);
-    let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-    if prepared.route.tier.is_none() {
-        let key = &prepared.operation[key];
-        let new = global::update(&prepared.route.layout, key, &translated, check, prepared.deadline)?;
-        return prepared.reply(call, new.as_deref());
-    }
-    prepared.operation.append(&mut translated);
-    let answer = prepared.execute(true)?;
-    prepared.reply(call, answer.done()?.first)
+    across_change(call, |call| {
+        let mut args = Args::new(call.name(), call.args())?;
+        let route = table_of(&mut args, rights_to(Verb::Update))?;
+        let (key, operations) = (args.required("the key")?, args.required("the operations")?);
+        let (deadline, shape) = read_options(&args.options()?, &route)?;
+        let mut translated = Vec::new();
+        let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
+        let mut prepared = Prepared::new(route, deadline, shape);
+        let flags = if check { FLAG_CHECK } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
+        prepared.head(Verb::Update, flags, 2);
+        let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
+        if prepared.route.tier.is_none() {
+            let key = &prepared.operation[key];
+            let new = global::update(&prepared.route.layout, key, &translated, check, prepared.deadline)?;
+            return prepared.reply(call, new.as_deref());
+        }
+        prepared.operation.append(&mut translated);
+        let answer = prepared.execute(true)?;
+        prepared.reply(call, answer.done()?.first)
+    })
 }
 
 /// `upsert(table, row, operations[, opts])`; returns no rows, as there is no telling which of the two it did.

@@ -1,6 +1,6 @@
 //! Functions that look for rows by conditions: `select`, `count`, `min`, `max`, `len`.
 
-use super::{read_options, table_of};
+use super::{across_change, read_options, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
 use crud::Selection;
@@ -18,59 +18,65 @@ fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: De
 
 /// `select(table, conditions[, opts])`
 pub fn select(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
-    let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_of(&mut args, Rights::SELECT)?;
-    let conditions = args.optional()?.unwrap_or(&[0xc0]);
-    let options = args.options()?;
-    options.check_search()?;
-    let (deadline, shape) = read_options(&options, &route)?;
-    let is_backwards = options.first.is_some_and(|first| first < 0);
-    if is_backwards && options.after.is_none() {
-        let message = "a negative `first` needs `after`: it asks for the rows before that one";
-        return Err(Error::new(Code::Argument, message));
-    }
-    let mut found = Found::default();
-    if let Some(mut selection) = Selection::read(&route.layout, &mut Reader::new(conditions))? {
-        if let Some(after) = options.after {
-            let shown = shape.projection.as_ref().map_or(&route.layout.visible, |projection| &projection.columns);
-            selection.set_after(&route.writer(), &mut Reader::new(after), shown)?;
+    across_change(call, |call| {
+        let bytes = call.copy();
+        let mut args = Args::new(call.name(), &bytes)?;
+        let route = table_of(&mut args, Rights::SELECT)?;
+        let conditions = args.optional()?.unwrap_or(&[0xc0]);
+        let options = args.options()?;
+        options.check_search()?;
+        let (deadline, shape) = read_options(&options, &route)?;
+        let is_backwards = options.first.is_some_and(|first| first < 0);
+        if is_backwards && options.after.is_none() {
+            let message = "a negative `first` needs `after`: it asks for the rows before that one";
+            return Err(Error::new(Code::Argument, message));
         }
-        selection.descending ^= is_backwards;
-        selection.rows_max = options.first.map(|first| first.unsigned_abs() as usize);
-        found = find(&route, selection, false, deadline)?;
-    }
-    if is_backwards {
-        found.tuples.reverse();
-    }
-    let mut out = Vec::new();
-    write_result(&route.layout, shape.projection.as_ref(), found.tuples.iter().map(Vec::as_slice), &mut out)?;
-    call.reply(&out)
+        let mut found = Found::default();
+        if let Some(mut selection) = Selection::read(&route.layout, &mut Reader::new(conditions))? {
+            if let Some(after) = options.after {
+                let shown = shape.projection.as_ref().map_or(&route.layout.visible, |projection| &projection.columns);
+                selection.set_after(&route.writer(), &mut Reader::new(after), shown)?;
+            }
+            selection.descending ^= is_backwards;
+            selection.rows_max = options.first.map(|first| first.unsigned_abs() as usize);
+            found = find(&route, selection, false, deadline)?;
+        }
+        if is_backwards {
+            found.tuples.reverse();
+        }
+        let mut out = Vec::new();
+        write_result(&route.layout, shape.projection.as_ref(), found.tuples.iter().map(Vec::as_slice), &mut out)?;
+        call.reply(&out)
+    })
 }
 
 /// `count(table[, conditions[, opts]])`
 pub fn count(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
-    let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_of(&mut args, Rights::SELECT)?;
-    let conditions = args.optional()?.unwrap_or(&[0xc0]);
-    let options = args.options()?;
-    options.check_search()?;
-    let (deadline, _) = read_options(&options, &route)?;
-    let count = match Selection::read(&route.layout, &mut Reader::new(conditions))? {
-        Some(selection) => find(&route, selection, true, deadline)?.count,
-        None => 0,
-    };
-    reply_count(call, count)
+    across_change(call, |call| {
+        let bytes = call.copy();
+        let mut args = Args::new(call.name(), &bytes)?;
+        let route = table_of(&mut args, Rights::SELECT)?;
+        let conditions = args.optional()?.unwrap_or(&[0xc0]);
+        let options = args.options()?;
+        options.check_search()?;
+        let (deadline, _) = read_options(&options, &route)?;
+        let count = match Selection::read(&route.layout, &mut Reader::new(conditions))? {
+            Some(selection) => find(&route, selection, true, deadline)?.count,
+            None => 0,
+        };
+        reply_count(call, count)
+    })
 }
 
 /// `len(table[, opts])`
 pub fn len(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
-    let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_of(&mut args, Rights::SELECT)?;
-    let (deadline, _) = read_options(&args.options()?, &route)?;
-    reply_count(call, find(&route, Selection::default(), true, deadline)?.count)
+    across_change(call, |call| {
+        let bytes = call.copy();
+        let mut args = Args::new(call.name(), &bytes)?;
+        let route = table_of(&mut args, Rights::SELECT)?;
+        let (deadline, _) = read_options(&args.options()?, &route)?;
+        reply_count(call, find(&route, Selection::default(), true, deadline)?.count)
+    })
 }
 
 fn reply_count(call: &mut Call<'_>, count: u64) -> Result<()> {
@@ -81,12 +87,12 @@ fn reply_count(call: &mut Call<'_>, count: u64) -> Result<()> {
 
 /// `min(table[, index[, opts]])`
 pub fn min(call: &mut Call<'_>) -> Result<()> {
-    border(call, false)
+    across_change(call, |call| border(call, false))
 }
 
 /// `max(table[, index[, opts]])`
 pub fn max(call: &mut Call<'_>) -> Result<()> {
-    border(call, true)
+    across_change(call, |call| border(call, true))
 }
 
 fn border(call: &mut Call<'_>, descending: bool) -> Result<()> {

@@ -160,6 +160,7 @@ impl Term {
     /// Lets all instances know which of them do not have all of the cluster's log.
     fn tell_who_is_behind(&self, state: &State, commit: u64, now_s: f64) {
         let builds: BTreeSet<Option<Build>> = self.observers.values().map(|observer| observer.build()).collect();
+        let usual = Lag::none(self.node.facts.inspection.borrow().clone());
         let lag = |(name, observer): (&InstanceName, &Rc<Observer>)| {
             let mut lag = observer.lag(commit, now_s);
             lag.build = observer.build().filter(|_| builds.len() > 1);
@@ -167,9 +168,11 @@ impl Term {
             if state.topology.instances.get(name).is_none_or(|instance| !instance.is_online()) {
                 lag.error = None;
             }
-            (lag != Lag::NONE).then(|| (name.clone(), lag))
+            (lag != usual).then(|| (name.clone(), lag))
         };
-        progress::told(self.observers.iter().filter_map(lag).collect());
+        progress::told(
+            self.observers.iter().filter_map(lag).chain([(progress::OTHERS.into(), usual.clone())]).collect(),
+        );
     }
 
     fn plan(&mut self) -> Option<governor::Action> {

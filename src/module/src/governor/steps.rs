@@ -8,10 +8,10 @@ use crate::host::{Call, Deadline, Parked, failpoint};
 use crate::node::Node;
 use crate::node::propose;
 use crate::replication::history;
-use crate::schema::reconciler;
+use crate::schema::build::build;
 use governor::Step;
 use model::msgpack::*;
-use model::{Code, InstanceName, Result};
+use model::{Code, Error, InstanceName, Result};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -49,8 +49,9 @@ pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
         }
         Step::ApplySchema { id, instances } => {
             let mut args = Vec::new();
-            write_array_len(&mut args, 1);
+            write_array_len(&mut args, 2);
             write_uint(&mut args, *id);
+            write_uint(&mut args, node.state().version);
             ask_all(node, instances, SCHEMA_DOOR, &args, deadline)
         }
     }
@@ -76,12 +77,14 @@ fn ask_all(
     crate::host::side_by_side::run("pico_ask", fibers_max, tasks)?.into_iter().collect()
 }
 
-/// `picodata.peer.apply_schema(id)`: a master does what the pending change asks for, a replica waits to see it.
+/// `picodata.peer.apply_schema(id[, version])`: a master does what the pending change asks for, a replica waits to see
+/// it. The leader takes this instance for what it is at that version of the catalog.
 pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     let node = super::node()?;
     let mut reader = Reader::new(call.args());
-    reader.array_len()?;
+    let count = reader.array_len()?;
     let id = reader.uint()?;
+    let planned_at = if count > 1 { Some(reader.uint()?) } else { None };
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     let pending = node.wait_for(deadline, "the schema change", |state| {
         let is_past = state.schema.pending.as_ref().is_none_or(|pending| pending.id > id)
@@ -91,7 +94,10 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     })?;
     let Some(pending) = pending else { return Ok(()) };
     failpoint::reach("schema.asked");
-    let outcome = match reconciler::build(node, &pending, deadline) {
+    if let Some(version) = planned_at {
+        check_role(node, version, deadline)?;
+    }
+    let outcome = match build(node, &pending, deadline) {
         Ok(()) => None,
         // Not a refusal: the leader asks again.
         Err(error) if error.code.is_retryable() => return Err(error),
@@ -101,4 +107,12 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     *node.facts.schema.borrow_mut() = Some((id, outcome));
     node.facts.changed.notify_all();
     Ok(())
+}
+
+/// Errors: `Conflict` when the replicaset may have had another master at this version; `Timeout`.
+fn check_role(node: &Node, version: u64, deadline: Deadline) -> Result<()> {
+    node.wait_for(deadline, "the leader's catalog", |state| (state.version >= version).then_some(()))?;
+    let topology = &node.state().topology;
+    let is_same = topology.replicaset(&topology.instance(&node.me.name)?.replicaset)?.version <= version;
+    if is_same { Ok(()) } else { Err(Error::new(Code::Conflict, "the replicaset has changed meanwhile")) }
 }

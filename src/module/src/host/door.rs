@@ -220,6 +220,15 @@ impl Call<'_> {
         self.args.to_vec()
     }
 
+    /// Runs a handler on a copy of the arguments, which outlasts its waits.
+    pub fn with_args(&mut self, args: &[u8], handler: impl FnOnce(&mut Call<'_>) -> Result<()>) -> Result<()> {
+        let sink = std::mem::replace(&mut self.sink, Sink::Bytes(Vec::new()));
+        let mut inner = Call { args, name: self.name, replied: self.replied, sink };
+        let result = handler(&mut inner);
+        (self.sink, self.replied) = (inner.sink, inner.replied);
+        result
+    }
+
     /// Replies with one MessagePack object, once in a call. The bytes are copied.
     ///
     /// Errors: `LimitExceeded` when it is too large to be sent; `Storage`.

@@ -13,9 +13,7 @@ local setup = {}
 
 local SERVICE_USER, REPLICATION_USER = 'pico_service', 'pico_replication'
 local ADMIN_ID, PUBLIC_ROLE_ID = 1, 2
-local EXECUTE_RIGHT, SESSION_AND_USAGE_RIGHTS = 4, 24
---- As `model::access` has them.
-local ROLE_ID_FIRST, ROLE_ID_STEP = 100000, 1000
+local EXECUTE_RIGHT = 4
 --- Spaces with smaller numbers are Tarantool's own.
 local USER_SPACE_ID_FIRST = 512
 
@@ -240,140 +238,6 @@ function setup.create(spec)
     box.commit()
 end
 
---- What a user of the cluster needs in Tarantool: to connect, the role `public`, and our functions.
-local function rights_of(user_id, functions)
-    local rights = {
-        {user_id, 'universe', 0, SESSION_AND_USAGE_RIGHTS},
-        {user_id, 'role', PUBLIC_ROLE_ID, EXECUTE_RIGHT},
-    }
-    for _, name in ipairs(functions) do
-        local func = box.space._func.index.name:get(name)
-        if func ~= nil then
-            table.insert(rights, {user_id, 'function', func.id, EXECUTE_RIGHT})
-        end
-    end
-    return rights
-end
-
-local function delete_user(user)
-    for _, right in box.space._priv:pairs(user.id) do
-        box.space._priv:delete({user.id, right.object_type, right.object_id})
-    end
-    box.space._user:delete(user.id)
-end
-
---- A user that somebody made by hand gives its name to one of the cluster. What it owned and granted is `admin`'s.
-local function adopt(user)
-    local users = box.space._user
-    for _, name in ipairs({'_space', '_sequence'}) do
-        for _, object in ipairs(box.space[name].index.owner:select(user.id)) do
-            box.space[name]:update(object[1], {{'=', 'owner', ADMIN_ID}})
-        end
-    end
-    for _, right in ipairs(box.space._priv.index.owner:select(user.id)) do
-        box.space._priv:update({right.grantee, right.object_type, right.object_id}, {{'=', 'grantor', ADMIN_ID}})
-    end
-    for _, right in ipairs(box.space._priv:select(user.id)) do
-        box.space._priv:delete({user.id, right.object_type, right.object_id})
-    end
-    if not pcall(users.delete, users, user.id) then
-        -- It owns functions, which Tarantool gives to nobody else.
-        local nothing = setmetatable({}, {__serialize = 'map'})
-        users:update(user.id, {{'=', 'name', user.name .. ' ' .. user.id}, {'=', 'auth', nothing}})
-    end
-end
-
---- Whether a user is one of the cluster, by its number: see `ROLE_ID_STEP`.
-local function is_ours(user)
-    return user.type == 'user' and user.id >= ROLE_ID_FIRST and user.id % ROLE_ID_STEP == 0
-end
-
-local function write_user(id, name, hash, functions)
-    local space, auth = box.space._user, {['chap-sha1'] = hash}
-    local other = space.index.name:get(name)
-    if other ~= nil and other.id ~= id then
-        if is_ours(other) then
-            -- Renamed, and written in its turn.
-            space:update(other.id, {{'=', 'name', name .. ' ' .. other.id}})
-        else
-            adopt(other)
-        end
-    end
-    if space:get(id) ~= nil then
-        space:update(id, {{'=', 'name', name}, {'=', 'auth', auth}})
-    else
-        -- Tarantool 3 keeps more about each user.
-        local is_longer = #space:format() > 5
-        space:insert(is_longer and {id, ADMIN_ID, name, 'user', auth, {}, 0} or {id, ADMIN_ID, name, 'user', auth})
-    end
-    if id == ADMIN_ID then
-        return
-    end
-    for _, right in ipairs(rights_of(id, functions)) do
-        if box.space._priv:get({right[1], right[2], right[3]}) == nil then
-            box.space._priv:insert({ADMIN_ID, unpack(right)})
-        end
-    end
-end
-
---- Makes Tarantool's users those of the catalog: {{id, name, hash}, ...}. Those that were made by hand stay. One that
---- Tarantool refuses keeps none of the others back.
-function setup.set_users(users, functions)
-    local wanted, failure = {}, nil
-    local function try(user, change, ...)
-        local is_done, reason = pcall(box.atomic, change, ...)
-        if not is_done then
-            failure = failure or ('"%s": %s'):format(user, tostring(reason))
-        end
-    end
-    for _, user in ipairs(users) do
-        wanted[user[1]] = true
-    end
-    for _, user in ipairs(box.space._user:select()) do
-        if is_ours(user) and not wanted[user.id] then
-            try(user.name, delete_user, user)
-        end
-    end
-    for _, user in ipairs(users) do
-        try(user[2], write_user, user[1], user[2], user[3], functions)
-    end
-    if failure ~= nil then
-        error(failure, 0)
-    end
-end
-
---- The users that somebody made by hand.
-function setup.made_by_hand()
-    local names = {}
-    for _, user in box.space._user:pairs() do
-        if user.type == 'user' and not is_ours(user) and user.id > ADMIN_ID and user.name ~= SERVICE_USER
-            and user.name ~= REPLICATION_USER then
-            table.insert(names, user.name)
-        end
-    end
-    return names
-end
-
---- How many users and roles Tarantool has room for.
-local USERS_MAX = 32
-
---- Whether these users are here as they should be, and no others of the cluster. Without room some can not be.
-function setup.has_users(users)
-    local is_full, count = box.space._user:count() >= USERS_MAX, 0
-    for _, user in ipairs(users) do
-        local known = box.space._user:get(user[1])
-        if known == nil and not is_full or known ~= nil
-            and (known.name ~= user[2] or known.auth['chap-sha1'] ~= user[3]) then
-            return false
-        end
-        count = count + ((user[1] == ADMIN_ID or known == nil) and 0 or 1)
-    end
-    for _, user in box.space._user:pairs() do
-        count = count - (is_ours(user) and 1 or 0)
-    end
-    return count == 0
-end
-
 --- Wrong passwords by user and address: how many there were, and when the last. Two generations: the older one goes
 --- when the other is full.
 local failures, older_failures, failures_count = {}, {}, 0
@@ -442,9 +306,14 @@ end
 --- Tells the module whenever Tarantool's schema changed, by its own hand or by replication, and when the process ends.
 function setup.watch_schema()
     local core = require('picodata.core')
-    for _, name in ipairs({'_space', '_index', '_user'}) do
+    for _, name in ipairs({'_space', '_index', '_user', '_priv', '_func'}) do
         box.space[name]:on_replace(core.schema_changed)
     end
+    box.space._index:on_replace(function(old, new)
+        if old == nil and new ~= nil and box.space._space:get(new[1]).engine == 'memtx' then
+            core.index_begins(new[1], new[2])
+        end
+    end)
     box.space._truncate:on_replace(core.space_truncated)
     box.ctl.on_shutdown(core.shut_down)
     box.session.on_auth(function(user, is_known)

@@ -66,9 +66,6 @@ impl Transaction {
             }
         }
     }
-
-    /// Undoes everything. The same as dropping, where that would read oddly.
-    pub fn rollback(self) {}
 }
 
 /// A point in the running fiber's transaction, for code that is called inside one which other code began. It knows its

@@ -4,8 +4,21 @@ use crate::host::Event;
 use catalog::SchemaId;
 use model::Result;
 use replication::Kept;
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+
+/// What an instance really has of the schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inspection {
+    /// The catalog version that last changed a definition, or who can log in.
+    pub version: u64,
+    pub digest: u64,
+    /// What is not as the catalog says, in words.
+    pub differs: Vec<String>,
+    /// Tarantool's users that the catalog has no part in.
+    pub users_by_hand: Vec<String>,
+}
 
 pub struct Facts {
     /// This process's incarnation; 0 before the cluster has counted it.
@@ -16,6 +29,11 @@ pub struct Facts {
     pub was_ready: Cell<bool>,
     pub follows: RefCell<Option<(u64, BTreeSet<String>)>>,
     pub schema: RefCell<Option<(SchemaId, Option<String>)>>,
+    /// The master term in which this instance last made Tarantool's schema what the catalog says, and the last change
+    /// that was over then.
+    pub conformed: Cell<(u64, SchemaId)>,
+    /// What was last found of Tarantool's schema here.
+    pub inspection: RefCell<Option<Inspection>>,
     pub fenced: RefCell<Option<(u64, Kept)>>,
     /// Fires when any of these facts changed.
     pub changed: Event,
@@ -30,6 +48,8 @@ impl Facts {
             was_ready: Cell::new(false),
             follows: RefCell::new(Some((0, BTreeSet::new()))),
             schema: RefCell::new(None),
+            conformed: Cell::new((0, 0)),
+            inspection: RefCell::new(None),
             fenced: RefCell::new(None),
             changed: Event::new()?,
         })

@@ -18,7 +18,7 @@ use crate::node::raft::{Published, Runtime};
 use crate::node::silence::Silence;
 use boot::{Address, Config};
 use catalog::{Entry, Instance, InstanceState, Op, State};
-pub use facts::Facts;
+pub use facts::{Facts, Inspection};
 use model::{Code, Error, InstanceName, RaftId, Result};
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;

@@ -6,7 +6,7 @@
 
 use crate::host::clock;
 use crate::local::{format, full};
-use crate::node::Node;
+use crate::node::{Inspection, Node};
 use model::{Format, InstanceName, Result};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -31,6 +31,8 @@ pub struct Progress {
     /// None of builds that do not say it.
     #[serde(default)]
     pub build: Option<Build>,
+    #[serde(default)]
+    pub schema: Option<Inspection>,
 }
 
 /// What runs on an instance.
@@ -56,15 +58,21 @@ pub struct Lag {
     /// What runs there; None where that is not known, and where all instances run the same.
     #[serde(default)]
     pub build: Option<Build>,
+    #[serde(default)]
+    pub schema: Option<Inspection>,
 }
 
 impl Lag {
-    /// The instance has everything.
-    pub const NONE: Lag = Lag { entries: Some(0), error: None, build: None };
+    /// An instance that has every entry, and this schema.
+    pub fn none(schema: Option<Inspection>) -> Lag {
+        Lag { entries: Some(0), schema, ..Lag::default() }
+    }
 }
 
-/// The instances that are not known to have everything.
+/// The instances that are not known to have everything, and what holds of all others under the name `OTHERS`.
 pub type Lags = BTreeMap<InstanceName, Lag>;
+/// No instance has this name.
+pub const OTHERS: &str = "";
 
 thread_local! {
     /// What the leader said last, and when.
@@ -85,21 +93,27 @@ pub fn tell() -> Result<Vec<u8>> {
 pub fn lag(node: &Node, name: &InstanceName) -> Lag {
     let told = TOLD.with_borrow(|(lags, at_s)| {
         let is_new = clock::now_s() - at_s < TOLD_S_MAX;
-        is_new.then(|| lags.get(name).cloned().unwrap_or(Lag::NONE))
+        is_new.then(|| lags.get(name).or(lags.get(&OTHERS.into())).cloned().unwrap_or(Lag::none(None)))
     });
     if *name != node.me.name {
         let told = told.unwrap_or_default();
         let build = told.build.clone().or_else(|| told.entries.map(|_| Build::own()));
         return Lag { build, ..told };
     }
-    let Progress { applied, error, .. } = progress(node);
+    let Progress { applied, error, build, schema, .. } = progress(node);
     let known = || node.raft.status().commit.saturating_sub(applied);
-    Lag { entries: told.map_or_else(|| Some(known()), |told| told.entries), error, build: Some(Build::own()) }
+    Lag { entries: told.map_or_else(|| Some(known()), |told| told.entries), error, build, schema }
 }
 
 /// How this instance stands.
 pub fn progress(node: &Node) -> Progress {
-    Progress { applied: node.raft.applied(), error: error(node), full: full::is_full(), build: Some(Build::own()) }
+    Progress {
+        applied: node.raft.applied(),
+        error: error(node),
+        full: full::is_full(),
+        build: Some(Build::own()),
+        schema: node.facts.inspection.borrow().clone(),
+    }
 }
 
 fn error(node: &Node) -> Option<String> {
@@ -146,7 +160,7 @@ impl Heard {
             || format!("it has got none of the entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
         let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stands_still));
-        Lag { entries: Some(self.entries), error, build: None }
+        Lag { entries: Some(self.entries), error, build: None, schema: self.progress.schema.clone() }
     }
 
     pub fn build(&self) -> Option<&Build> {

@@ -5,11 +5,11 @@
 use crate::host::{Call, Deadline, Parked, audit};
 use crate::net::Fate;
 use crate::node::raft::runtime::check_size;
-use crate::node::{self, Node};
+use crate::node::{self, Node, progress};
 use boot::Address;
 use catalog::{Entry, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
-use model::{Code, Error, Result};
+use model::{Code, Error, Format, Result};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use wire::message::{decode, encode};
@@ -21,6 +21,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// How long an instance is asked that may not lead.
 const ASK_ANY: Duration = Duration::from_secs(2);
+
+/// How soon the last instance that was upgraded is expected to be known as such.
+const FORMAT_WAIT: Duration = Duration::from_secs(3);
 
 /// A change that was applied.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,9 +41,7 @@ pub struct Answer {
 pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadline) -> Result<Answer> {
     let (bytes, needed) = (entry.to_bytes()?, entry.op.format());
     if needed > node.state().format && !matches!(entry.op, Op::RaiseFormat { .. }) {
-        // Members of an older build could not read it, and would stop.
-        let error = Error::new(Code::NotReady, "this comes when all instances are upgraded");
-        return Err(error.with_hint("picodata.status() shows what runs on each instance"));
+        await_format(node, needed, deadline)?;
     }
     loop {
         match attempt(node, &bytes, deadline) {
@@ -63,6 +64,22 @@ pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadli
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Members of an older build could not read an entry of a format that the cluster has not reached, and would stop.
+///
+/// Errors: `NotReady` with the names of those to upgrade.
+fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<()> {
+    let until = deadline.min(Deadline::after(FORMAT_WAIT));
+    if node.wait_for(until, "the format", |state| (state.format >= needed).then_some(())).is_ok() {
+        return Ok(());
+    }
+    let state = node.state();
+    let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
+    let lacks = |name| progress::lag(node, name).build.is_none_or(|build| build.reads < needed);
+    let names: Vec<&str> = instances.filter(|one| lacks(&one.name)).map(|one| one.name.as_str()).collect();
+    let message = format!("this comes when all instances are upgraded; not yet: {}", names.join(", "));
+    Err(Error::new(Code::NotReady, message).with_hint("picodata.status() shows what runs on each instance"))
 }
 
 /// Proposes an entry that does no harm when it is applied twice, until its outcome is known.

@@ -12,6 +12,7 @@ use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange};
 use std::time::Duration;
 
 pub const CATCH_UP_DOOR: &str = "picodata.peer.catch_up";
+pub const APPLIED_DOOR: &str = "picodata.peer.schema_applied";
 
 /// How long an instance that is online may take to apply the change before it is asked whether it still is.
 const ROUND_MS: u64 = 1_000;
@@ -26,8 +27,12 @@ const FIBERS_MAX: usize = 32;
 /// when it was, and the deadline passed first.
 pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
-    check_engine(&change)?;
-    catalog::system::check_names(&change)?;
+    for part in change.parts() {
+        check_engine(part)?;
+        catalog::system::check_names(part)?;
+    }
+    // A batch may drop indexes that would refuse the rows of the next statement.
+    let is_batch = change.is_batch();
     let (index, id) = prepare(node, change, by, deadline)?;
     let over = node.wait_for(deadline, "the schema change", |state| {
         state.schema.finished.get(&id).cloned().map(|reason| (reason, state.index))
@@ -38,10 +43,10 @@ pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()
     };
     failpoint::reach("schema.finished");
     let everywhere = Everywhere {
-        door: CATCH_UP_DOOR,
+        door: if is_batch { APPLIED_DOOR } else { CATCH_UP_DOOR },
         what: "the schema change",
         includes: Instance::is_online,
-        here: |node, index, deadline| node.raft.wait_applied(index, deadline).then_some(()).ok_or_else(not_yet),
+        here: if is_batch { conformed } else { applied },
     };
     let everywhere = wait_everywhere(node, &everywhere, finished_at.max(index), deadline);
     match reason {
@@ -91,6 +96,9 @@ fn timeout_ms(node: &Node, deadline: Deadline) -> u64 {
     left_ms.min(node.state().settings.count(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
 }
 
+/// Waits until an entry of the log, by its index, has had some effect on this instance.
+pub type Wait = fn(&Node, u64, Deadline) -> Result<()>;
+
 /// What is waited for on other instances.
 pub struct Everywhere {
     /// The RPC that returns when an entry of the log has had its effects there. It takes the index and seconds.
@@ -99,7 +107,7 @@ pub struct Everywhere {
     pub what: &'static str,
     pub includes: fn(&Instance) -> bool,
     /// The same as the RPC, on this instance.
-    pub here: fn(&Node, u64, Deadline) -> Result<()>,
+    pub here: Wait,
 }
 
 /// Waits until the log's entry `index` has had its effects on every instance that is included.
@@ -161,16 +169,31 @@ fn ask_at(node: &Node, name: &InstanceName, door: &str, index: u64, deadline: De
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.
 pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
+    serve_wait(call, applied)
+}
+
+/// `picodata.peer.schema_applied(index, seconds)`: on a master, when its spaces have followed too.
+pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
+    serve_wait(call, conformed)
+}
+
+/// The handler of an RPC of `Everywhere`.
+pub fn serve_wait(call: &mut Call<'_>, wait: Wait) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let index = reader.uint()?;
-    let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 60.0)));
-    if node::get()?.raft.wait_applied(index, deadline) {
-        return Ok(());
-    }
-    Err(not_yet())
+    wait(node::get()?, index, Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 60.0))))
 }
 
-fn not_yet() -> Error {
-    Error::new(Code::Timeout, "the entry is not applied on this instance yet")
+/// Errors: `Timeout`.
+pub fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    let late = || Error::new(Code::Timeout, format!("entry {index} is not applied on this instance yet"));
+    node.raft.wait_applied(index, deadline).then_some(()).ok_or_else(late)
+}
+
+fn conformed(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    applied(node, index, deadline)?;
+    let last = node.state().schema.finished_last();
+    let has_followed = || (node.master_term().is_none() || node.facts.conformed.get().1 >= last).then_some(());
+    node.storage_changed.wait_until(deadline, "the spaces of this master", has_followed)
 }

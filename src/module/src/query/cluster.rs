@@ -204,9 +204,13 @@ impl Cluster for ModuleCluster {
         let table = Arc::clone(table);
         bridge::on_tx_fiber(move || {
             let mut deadline = Deadline::at(deadline);
+            let mut writes = 0;
             move_row(&table, old, new, |change| {
-                // The definition may have changed since the row was read; positions of columns never do.
+                writes += 1;
+                // The definition may have changed since the row was read.
                 let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
+                // Across a conversion only the third write goes on, which takes the new row back.
+                let present = present.filter(|present| writes == 3 || present.check_request(table.version).is_ok());
                 let written =
                     router::get()?.write_changes(present.as_deref().unwrap_or(&table), vec![change], deadline);
                 // What was begun is finished.

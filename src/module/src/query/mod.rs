@@ -13,6 +13,7 @@ pub mod fragments;
 pub mod lua;
 pub mod moments;
 mod point;
+mod queries_table;
 pub mod running;
 mod scans;
 pub mod schema;
@@ -113,7 +114,11 @@ fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline, out: &mut Vec<u8>
     match &*statement {
         Some(plan) => {
             access::check(&plan.layout.table, point::rights(plan))?;
-            point::execute(plan, &snapshot, arguments.params, deadline, out)
+            match point::execute(plan, &snapshot, arguments.params, deadline, out) {
+                // Nothing was done, and the engine compiles it anew.
+                Err(error) if error.code == Code::SchemaChanged => Ok(false),
+                result => result,
+            }
         }
         None => Ok(false),
     }

@@ -6,13 +6,14 @@
 
 use super::{Sql, fragments, moments, scans};
 use crate::access;
+use crate::bridge::threads;
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, session};
 use crate::net::CallError;
 use crate::node::{self, Node};
 use crate::storage::columns;
 use boot::Address;
-use catalog::{InstanceState, State};
+use catalog::InstanceState;
 use futures::future::{AbortHandle, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bool, write_double, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result};
@@ -20,7 +21,7 @@ use sql::stop::Stop;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 pub const LIST_DOOR: &str = "picodata.peer.queries";
@@ -96,7 +97,7 @@ impl Drop for Running {
 /// What is said of a statement that was not waited for to its end: once it has begun to write, it is not known how far
 /// it came.
 pub fn outcome_of_unfinished(error: Error, began_writing: &AtomicBool) -> Error {
-    let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled);
+    let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled) || error == threads::stopped();
     if !is_about_waiting || !began_writing.load(Ordering::Relaxed) {
         return error;
     }
@@ -109,13 +110,12 @@ fn id(node: &Node, number: u64) -> String {
 }
 
 /// `picodata.queries()`: `{session=, queries=, instances=}`, the caller's session and all instances that are online.
-/// `queries` has `{id=, instance=, session=, text=, seconds=, seconds_left=}` for each query, `instances` has
+/// `queries` has `{id=, instance=, session=, user=, text=, seconds=, seconds_left=}` for each query, `instances` has
 /// `{name=, fragments=, scans=, moments=, memory_bytes=, columnar_bytes=}` for each instance. One that does not answer
 /// has a name and an `error`.
 pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
-    let node = node::get()?;
     let of = if access::is_monitor()? { None } else { Some(session::user()) };
-    let answers = side_by_side::run("pico_queries", FIBERS_MAX, ask_all(node, &node.state(), of)?)?;
+    let answers = ask_all(of)?;
     let (mut queries, mut count) = (Vec::new(), 0);
     let mut instances = Vec::new();
     for (name, answer) in &answers {
@@ -149,7 +149,9 @@ pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
 type Answer = (String, Result<Vec<u8>>);
 
 /// Asks all instances for the statements of one user, or of all.
-fn ask_all(node: &'static Node, state: &Arc<State>, of: Option<u32>) -> Result<Vec<Task<Answer>>> {
+pub(super) fn ask_all(of: Option<u32>) -> Result<Vec<Answer>> {
+    let node = node::get()?;
+    let state = node.state();
     let mut tasks: Vec<Task<Answer>> = Vec::new();
     let online = state.topology.instances.values().filter(|instance| instance.state == InstanceState::Online);
     for instance in online {
@@ -168,7 +170,7 @@ fn ask_all(node: &'static Node, state: &Arc<State>, of: Option<u32>) -> Result<V
             (name, answer)
         }));
     }
-    Ok(tasks)
+    side_by_side::run("pico_queries", FIBERS_MAX, tasks)
 }
 
 /// Appends the queries of an instance's answer, and gives their number and what it says of itself.
@@ -199,13 +201,16 @@ fn list(node: &Node, of: Option<u32>) -> Result<Vec<u8>> {
         let shown = || running.iter().filter(|(_, entry)| of.is_none_or(|user| entry.user == user));
         write_array_len(&mut out, shown().count());
         for (number, entry) in shown() {
-            write_map_len(&mut out, 6);
+            write_map_len(&mut out, 7);
             write_str(&mut out, "id");
             write_str(&mut out, &id(node, *number));
             write_str(&mut out, "instance");
             write_str(&mut out, name);
             write_str(&mut out, "session");
             write_uint(&mut out, entry.session);
+            write_str(&mut out, "user");
+            // Users that were made by hand act as `admin`.
+            write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
             write_str(&mut out, &entry.text);
             write_str(&mut out, "seconds");

@@ -1,11 +1,16 @@
 //! The catalog as the crate `sql` wants it: one immutable version a statement, readable on any thread.
 
+use super::queries_table;
+use crate::bridge;
 use catalog::access::Identity;
-use catalog::{Setting, Shared, State};
+use catalog::op::BATCHES;
+use catalog::{Setting, Shared, State, system};
+use model::access::MONITOR;
 use model::{
-    InstanceName, ReplicasetName, Routine, Sequence, Table, TableId, TableState, Target, TierName, Value, View,
+    InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, Target,
+    TierName, View,
 };
-use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns};
+use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -23,6 +28,10 @@ impl CatalogSchema {
     /// What is known before this instance is a member.
     pub fn empty() -> Self {
         Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None }
+    }
+
+    fn asker(&self) -> Identity {
+        self.by.clone().unwrap_or_else(Identity::admin)
     }
 
     /// The same as a role may see it.
@@ -96,10 +105,27 @@ impl Schema for CatalogSchema {
         self.state.system_table(schema, name).map(|table| table.columns)
     }
 
-    fn system_rows(&self, schema: &str, name: &str) -> Vec<Vec<Value>> {
-        let admin = Identity::admin();
-        let by = self.by.as_ref().unwrap_or(&admin);
-        self.state.system_table(schema, name).map_or_else(Vec::new, |table| table.rows(&self.state, by))
+    fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
+        let (by, table) = (self.asker(), self.state.system_table(schema, name));
+        if name == system::QUERIES.name {
+            let of = (!by.is_admin() && !by.has(MONITOR)).then_some(by.role);
+            return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
+        }
+        let rows = table.map_or_else(Vec::new, |table| table.rows(&self.state, &by));
+        Box::pin(async { Ok(rows) })
+    }
+
+    fn takes_batches(&self) -> bool {
+        self.state.format >= BATCHES
+    }
+
+    fn after(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        let by = self.asker();
+        Ok(Arc::new(Self { state: Arc::new(self.state.after(by.role, change)?), ..self.seen_by(&by) }))
+    }
+
+    fn judge(&self, needs: &[Need]) -> Result<()> {
+        self.state.judge(&self.asker(), needs)
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {

@@ -52,6 +52,7 @@ impl Router {
         let mut left = encoded;
         let mut report = Report::default();
         let result = self.patiently(deadline, true, || {
+            self.snapshot().table_for(table).map_err(Failure::NotSent)?;
             let mut last = None;
             for outcome in self.send_changes(&route.layout, std::mem::take(&mut left), deadline)? {
                 match outcome.result {

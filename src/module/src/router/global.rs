@@ -2,7 +2,7 @@
 
 use crate::host::Deadline;
 use crate::node;
-use crate::storage::global;
+use crate::storage::{self, global};
 use catalog::Op;
 use crud::Layout;
 use crud::retry::Failure;
@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: usize = 20;
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     let router = super::get()?;
     router.patiently(deadline, false, || {
-        router.snapshot().table_by_id(layout.table.id).map_err(Failure::NotSent)?;
+        router.snapshot().table_for(&layout.table).map_err(Failure::NotSent)?;
         global::get(layout, key, out).map_err(|error| Failure::Refused(error, 0))
     })
 }
@@ -32,7 +32,15 @@ pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) 
 pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64> {
     let node = node::get()?;
     let op = Op::GlobalWrite { table: table.id, table_version: table.version, changes };
-    let answer = node.propose(op, deadline)?;
+    if let Err(lost @ Error { code: Code::Corrupted, .. }) = storage::get()?.check_readable(table.id) {
+        return Err(lost);
+    }
+    let answer = node.propose(op, deadline).inspect_err(|error| {
+        if error.code == Code::SchemaChanged {
+            // So that the next attempt is made for the new definition.
+            let _ = node.catch_up(deadline);
+        }
+    })?;
     if !node.raft.wait_written(answer.index, deadline) {
         return Err(Error::new(Code::Unknown, "the rows are written, but this instance did not get them in time"));
     }
@@ -57,6 +65,22 @@ pub fn write_rows<'a>(
         changes.extend_from_slice(row);
     }
     write(&layout.table, changes, deadline)
+}
+
+/// Updates nothing in the rows with these keys, which gives them the columns that they lack.
+///
+/// Errors: as `write`; `Conflict` when one of them is gone.
+pub fn touch(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
+    let mut changes = Vec::new();
+    msgpack::write_array_len(&mut changes, keys.len());
+    for key in keys {
+        msgpack::write_array_len(&mut changes, 4);
+        changes.push(Verb::Update as u8);
+        changes.extend_from_slice(key);
+        // No values that are expected, and no operations.
+        (0..2).for_each(|_| msgpack::write_array_len(&mut changes, 0));
+    }
+    write(table, changes, deadline).map(drop)
 }
 
 /// Updates the row with this key; returns the new row, None when there is none with the key.

@@ -20,7 +20,7 @@ use catalog::State;
 use crud::{Layout, RowWriter};
 use foldhash::{HashMap, HashMapExt};
 use model::error::nearest;
-use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, TableId, TierName};
+use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, TierName};
 use sharding::BucketRange;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -76,6 +76,8 @@ pub struct Snapshot {
     pub version: u64,
     /// The version that last changed a table: what is compiled from definitions holds as long as this.
     pub schema_version: u64,
+    /// Whether a schema change is pending.
+    pub is_changing: bool,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
     by_id: HashMap<TableId, Rc<TableRoute>>,
     tiers: HashMap<TierName, Rc<TierRoute>>,
@@ -104,14 +106,27 @@ impl Snapshot {
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the table was dropped while a request used it"))
     }
 
+    /// The table of today for a request that was made for an earlier definition.
+    ///
+    /// Errors: `SchemaChanged` when the request has to be made anew.
+    fn table_for(&self, then: &Table) -> Result<&Rc<TableRoute>> {
+        let route = self.table_by_id(then.id)?;
+        route.layout.table.check_request(then.version).map(|()| route)
+    }
+
     fn new(state: &State, ways: &Ways<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
         let mut tiers = HashMap::new();
         for tier in state.placement.maps.keys() {
             let route = tier_route(state, ways, tier, before.tiers.get(tier))?;
             tiers.extend(route.map(|route| (tier.clone(), Rc::new(route))));
         }
-        let mut snapshot =
-            Snapshot { version: state.version, schema_version: state.schema.version, tiers, ..Snapshot::default() };
+        let mut snapshot = Snapshot {
+            version: state.version,
+            schema_version: state.schema.version,
+            is_changing: state.schema.pending.is_some(),
+            tiers,
+            ..Snapshot::default()
+        };
         for layout in tables.iter() {
             let tier = match &layout.table.distribution {
                 model::Distribution::Global => None,

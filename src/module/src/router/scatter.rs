@@ -4,7 +4,9 @@ use super::execute::{no_master, operate_at};
 use super::{Master, Router, TableRoute, Target, peer};
 use crate::host::Deadline;
 use crate::host::side_by_side::{self, Task};
+use crate::node;
 use crate::storage::{self, select};
+use catalog::op::BATCHES;
 use crud::retry::Failure;
 use crud::scan::{Found, merge};
 use crud::wire::{self, Answer, Mode, Verb};
@@ -73,7 +75,7 @@ impl Router {
     fn parts(&self, rows: &Rows, left: &[usize]) -> Result<Vec<Part>> {
         let mut parts: HashMap<*const Target, Part> = HashMap::new();
         let snapshot = self.snapshot();
-        let tier = snapshot.table_by_id(rows.layout.table.id)?.tier.clone();
+        let tier = snapshot.table_for(&rows.layout.table)?.tier.clone();
         for &position in left {
             let bucket = rows.places[position].1;
             let target = tier.as_ref().and_then(|tier| tier.target(bucket));
@@ -108,7 +110,7 @@ impl Router {
         let table = route.layout.table.id;
         if route.tier.is_none() {
             return self.patiently(deadline, false, || {
-                self.snapshot().table_by_id(table).map_err(Failure::NotSent)?;
+                self.snapshot().table_for(&route.layout.table).map_err(Failure::NotSent)?;
                 let found = storage::get().and_then(|here| here.select(&route.layout, &selection, &[], count_only));
                 found.map_err(|error| Failure::Refused(error, 0))
             });
@@ -117,6 +119,7 @@ impl Router {
         let bucket = selection.single_bucket(&route.writer())?;
         let selection = Rc::new(selection);
         let answers: Vec<Found> = self.patiently(deadline, false, || {
+            self.snapshot().table_for(&route.layout.table).map_err(Failure::NotSent)?;
             let targets = self.targets(table, bucket).map_err(Failure::NotSent)?;
             let task = |(target, ranges): (Rc<Target>, Vec<BucketRange>)| -> Task<Result<Found, Failure>> {
                 let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
@@ -236,11 +239,15 @@ fn select_at(
         Some(Master::At(peer)) => peer,
     };
     let mut args = Vec::new();
-    msgpack::write_array_len(&mut args, 4);
+    let names_version = node::get().is_ok_and(|node| node.state().format >= BATCHES);
+    msgpack::write_array_len(&mut args, 4 + usize::from(names_version));
     msgpack::write_uint(&mut args, layout.table.id.into());
     selection.write(&mut args);
     select::write_ranges(ranges, &mut args);
     msgpack::write_bool(&mut args, count_only);
+    if names_version {
+        msgpack::write_uint(&mut args, layout.table.version);
+    }
     let answer = peer::call(peer, select::DOOR, &args, deadline)?;
     read_found(&answer, count_only).map_err(Failure::NoAnswer)
 }

@@ -3,10 +3,10 @@
 use crate::host::Tuple;
 use crate::node::raft::Rows;
 use crate::storage::{self, global, spaces};
-use catalog::{PendingChange, State};
+use catalog::State;
 use crud::Layout;
 use model::msgpack::write_uint;
-use model::{Code, Error, Result, SchemaChange, TableId, TableState};
+use model::{Result, Table, TableId, TableState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -14,27 +14,21 @@ pub struct GlobalRows;
 
 impl Rows for GlobalRows {
     fn is_in_place(&self, state: &State, table: TableId) -> Result<bool> {
-        let makes_unique = |pending: &PendingChange| {
-            let is_unique = matches!(&pending.change, SchemaChange::CreateIndex { index, .. } if index.unique);
-            is_unique && pending.table == table
-        };
-        if state.schema.pending.as_ref().is_some_and(makes_unique) {
-            return Ok(false);
-        }
-        match state.schema.table_by_id(table) {
-            Some(table) => spaces::is_unique_as_defined(table),
+        match state.schema.table_by_id(table).filter(|_| !state.schema.gets_unique_index(table)) {
+            Some(table) => Ok(spaces::is_unique_as_defined(table)? && spaces::takes_nulls_of(table)?),
             None => Ok(false),
         }
     }
 
-    fn write(&self, state: &State, table: TableId, changes: &[u8]) -> Result<Vec<u8>> {
+    fn is_here(&self, table: TableId) -> bool {
+        spaces::has_index(table, 0).unwrap_or(false)
+    }
+
+    fn write(&self, table: Arc<Table>, changes: &[u8]) -> Result<Vec<u8>> {
         let storage = storage::get()?;
-        let Some(definition) = state.schema.table_by_id(table) else {
-            return Err(Error::new(Code::SchemaChanged, "the table was dropped while the statement ran"));
-        };
-        let layout = match storage.tables().get(table) {
-            Some(layout) if layout.table.version == definition.version => Arc::clone(layout),
-            _ => Arc::new(Layout::new(definition.arc())),
+        let layout = match storage.tables().get(table.id) {
+            Some(layout) if layout.table.version == table.version => Arc::clone(layout),
+            _ => Arc::new(Layout::new(table)),
         };
         let changed = global::write(storage, &layout, changes)?;
         let mut answer = Vec::new();

@@ -1,137 +1,38 @@
-//! Spaces and indexes follow the catalog: what a pending change needs is built before it is committed, what a finished
-//! one took away goes after, and an instance that was away catches up.
+//! Spaces and indexes follow the catalog: what a finished change took away goes, and an instance that was away catches
+//! up.
 //!
-//! A master does the work in Tarantool's own schema; a replica receives it and only waits. What is to be done is found
-//! by comparing, never remembered: a master that dies in the middle, or whose disk is full, leaves it to the next
-//! attempt.
+//! A master does the work in Tarantool's own schema; a replica receives it. What is to be done is found by comparing,
+//! never remembered: a master that dies in the middle, or whose disk is full, leaves it to the next attempt.
 
 use crate::host::{Deadline, Due, failpoint, fiber, space};
 use crate::local::box_cfg;
 use crate::node::Node;
 use crate::node::raft::disk;
 use crate::node::schema_change;
-use crate::replication::acks;
 use crate::router;
-use crate::storage::{self, rows, spaces};
-use catalog::{PendingChange, SchemaId};
-use crud::Layout;
+use crate::storage::{self, spaces, truncation};
+use catalog::State;
+use catalog::schema::TABLE_ID_FIRST;
 use model::access::ADMIN;
-use model::{Alteration, Code, Durability, Error, Result, SchemaChange, Table, TableId};
-use std::cell::{Cell, OnceCell};
-use std::ffi::c_int;
-use std::sync::Arc;
-use tlua::ffi::lua_State;
+use model::{Code, Result, Table, TableId, TableState};
+use std::cell::Cell;
+use std::collections::HashMap;
 
 /// How soon work that failed is tried again.
 const RETRY_MS: u64 = 200;
 /// How long members that are behind may keep an index of a global table.
 const MEMBERS_TIMEOUT_MS: u64 = 1_000;
-
-/// The state of the fiber that follows the catalog.
-struct Following {
-    due: Due,
-    /// The term of the replicaset's masters in which this instance, as the master, last made Tarantool's schema what
-    /// the catalog says, and the last change that was over then.
-    conformed: Cell<(u64, SchemaId)>,
-}
+/// Tables that are compared with their spaces in one turn of the loop.
+pub(super) const SLICE_TABLES: usize = 100;
 
 thread_local! {
-    static FOLLOWING: OnceCell<&'static Following> = const { OnceCell::new() };
-}
-
-fn following() -> Result<&'static Following> {
-    FOLLOWING.with(|cell| match cell.get() {
-        Some(following) => Ok(*following),
-        None => {
-            let following = Following { due: Due::new()?, conformed: Cell::new((0, 0)) };
-            Ok(*cell.get_or_init(|| Box::leak(Box::new(following))))
-        }
-    })
-}
-
-/// Does what a pending change needs before it can be committed.
-///
-/// Errors: what Tarantool says, such as `DuplicateKey` under a new unique index; retryable ones are worth asking again.
-pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
-    let state = node.state();
-    let Some(current) = state.schema.table_by_id(pending.table) else {
-        return Err(Error::new(Code::SchemaChanged, "the schema change is over"));
-    };
-    let mut wanted = Table::clone(current);
-    match &pending.change {
-        SchemaChange::CreateTable { .. } => {}
-        SchemaChange::CreateIndex { index, .. } => wanted.indexes.push(index.clone()),
-        SchemaChange::AlterTable { alteration: Alteration::AddCheck { .. }, .. } => {}
-        SchemaChange::AlterTable { alteration, .. } => alteration.apply(&mut wanted)?,
-        // These only take away, or are of the catalog alone.
-        _ => return Ok(()),
-    }
-    if !space::is_read_only() {
-        if wanted.is_global() && matches!(&pending.change, SchemaChange::CreateIndex { index, .. } if index.unique) {
-            await_members(node, pending.index, deadline)?;
-        }
-        return node.schema_work.run(deadline, || {
-            prepare_rows(&wanted, pending)?;
-            failpoint::reach("schema.rows_prepared");
-            spaces::make(&wanted)
-        });
-    }
-    node.storage_changed.wait_until(deadline, "the master's schema change", || {
-        match spaces::is_as_defined(&wanted) {
-            Ok(true) => Some(Ok(())),
-            Ok(false) => None,
-            Err(error) => Some(Err(error)),
-        }
-    })?
-}
-
-/// Waits until the other members of the replicaset have applied an entry of the log. Nothing is written to a global
-/// table between the announcement of a unique index and its end, so all instances find the same rows under it; but a
-/// member gets the index by replication, whether or not it has heard of the announcement.
-///
-/// Errors: what keeps one that is online from it.
-fn await_members(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
-    let state = node.state();
-    let replicaset = &state.topology.instance(&node.me.name)?.replicaset;
-    let others = state.topology.members(replicaset).filter(|member| member.is_online() && member.name != node.me.name);
-    others.map(|member| &member.name).try_for_each(|member| schema_change::ask(node, member, index, deadline))
-}
-
-/// What a master does about the rows that are there before a change can be committed.
-///
-/// Errors: `NullViolation` and `CheckViolation` of the first row that does not meet a new condition.
-fn prepare_rows(wanted: &Table, pending: &PendingChange) -> Result<()> {
-    match &pending.change {
-        SchemaChange::AlterTable { alteration, .. } => {
-            if matches!(alteration, Alteration::AddCheck { .. } | Alteration::SetNotNull { .. }) {
-                // Writes are held to it since the change was announced here.
-                rows::check_all(&Layout::new(Arc::new(wanted.clone())))?;
-            }
-            if matches!(alteration, Alteration::SetDurability { durability: Durability::Replicated }) {
-                // What was written before is as safe from now on as what is written after.
-                acks::await_in_sync()?;
-            }
-            spaces::align(wanted)
-        }
-        // Tarantool would index the column's absence where it has a value for us.
-        SchemaChange::CreateIndex { index, .. } => {
-            let is_added = |at: &usize| wanted.columns[*at].added.as_ref().is_some_and(|value| !value.is_null());
-            if index.columns.iter().any(is_added) {
-                if wanted.is_global() {
-                    let message = "a global table can not have an index on a column that was added with a default";
-                    return Err(Error::new(Code::Unsupported, message).with_hint("make the table anew with the column"));
-                }
-                rows::pad_all(&Layout::new(Arc::new(wanted.clone())))?;
-            }
-            Ok(())
-        }
-        _ => Ok(()),
-    }
+    static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
 }
 
 /// Starts the fiber that takes away what finished changes left over.
 pub fn start(node: &'static Node) -> Result<()> {
-    let due = &following()?.due;
+    let due: &'static Due = Box::leak(Box::new(Due::new()?));
+    DUE.set(Some(due));
     fiber::spawn("pico_schema", move || {
         while !fiber::is_cancelled() {
             due.wait();
@@ -146,9 +47,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// The catalog changed.
 pub fn on_change() {
-    if let Ok(following) = following() {
-        following.due.wake();
-    }
+    DUE.get().inspect(|due| due.wake());
 }
 
 /// As the master, makes Tarantool's schema what the catalog says, if it is not known to be.
@@ -156,20 +55,17 @@ pub fn on_change() {
 /// Errors: Tarantool's.
 pub fn follow(node: &Node) -> Result<()> {
     let wanted = || {
-        let last = node.state().schema.finished.keys().last().copied().unwrap_or(0);
-        node.master_term().filter(|_| !space::is_read_only()).map(|term| (term, last))
+        let term = node.master_term().filter(|_| !space::is_read_only());
+        term.map(|term| (term, node.state().schema.finished_last()))
     };
-    let conformed = &following()?.conformed;
+    let conformed = &node.facts.conformed;
     if wanted().is_none_or(|wanted| wanted == conformed.get()) {
         return Ok(());
     }
     node.schema_work.run(Deadline::NEVER, || {
         let Some((term, last)) = wanted() else { return Ok(()) };
         if term != conformed.get().0 {
-            // The one of the configuration counts until ALTER USER has set another.
-            let is_in_catalog = node.state().access.roles.get(&ADMIN).is_some_and(|admin| admin.verifier.is_some());
-            let password = node.config.admin_password.as_deref().filter(|_| !is_in_catalog);
-            box_cfg::create(&node.config, password, disk::SPACES)?;
+            create_services(node)?;
         }
         failpoint::reach("schema.conforming");
         conform(node)?;
@@ -182,20 +78,68 @@ pub fn follow(node: &Node) -> Result<()> {
     Ok(())
 }
 
+/// The same after somebody has changed it by hand.
+///
+/// Errors: Tarantool's.
+pub(super) fn mend(node: &Node) -> Result<()> {
+    node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| conform(node)))
+}
+
+/// Makes our own users, functions and spaces where they are missing.
+fn create_services(node: &Node) -> Result<()> {
+    // The one of the configuration counts until ALTER USER has set another.
+    let is_in_catalog = node.state().access.roles.get(&ADMIN).is_some_and(|admin| admin.verifier.is_some());
+    let password = node.config.admin_password.as_deref().filter(|_| !is_in_catalog);
+    box_cfg::create(&node.config, password, disk::SPACES)
+}
+
 /// Makes tables that should be here, drops spaces and indexes that the catalog does not know, and empties tables that
 /// were truncated. On a writable instance.
 fn conform(node: &Node) -> Result<()> {
     let state = &*node.state();
-    let is_pending = |table: TableId| state.schema.pending.as_ref().is_some_and(|pending| pending.table == table);
+    let work = state.schema.work();
+    let tables =
+        || state.schema.tables.values().map(|table| &**table).filter(|table| table.state != TableState::Preparing);
     // First what is not needed any more: its name may be another's by now.
-    for (table, index) in spaces::made_indexes(catalog::schema::TABLE_ID_FIRST)? {
-        let pending = is_pending(table);
-        match state.schema.table_by_id(table) {
-            None if !pending => {
+    let needed = tables().chain(work.iter().map(|work| &work.table));
+    drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
+    spaces::rename_spaces(tables())?;
+    let storage = storage::get()?;
+    for (done, table) in (1..).zip(tables()) {
+        let is_ahead = work.iter().any(|work| work.table.id == table.id) && spaces::has_index(table.id, 0)?;
+        if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
+            storage.note_lost(table.id);
+        } else if !is_ahead {
+            match spaces::align(table).and_then(|()| spaces::make(table)) {
+                // Rows came while a rule was taken away by hand. `status` says so; other tables do not wait for it.
+                Err(error) if matches!(error.code, Code::DuplicateKey | Code::WrongType | Code::NullViolation) => {
+                    log::error!("schema: rows of table \"{}\" do not fit its definition: {error}", table.name);
+                }
+                result => result?,
+            }
+        }
+        if done % SLICE_TABLES == 0 {
+            fiber::sleep_zero();
+        }
+    }
+    storage.truncations.due(state).into_iter().try_for_each(|(table, change)| {
+        match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
+            // Each instance has emptied its own copy.
+            true => truncation::set_mark(table, change),
+            false => storage.truncations.empty(table, change),
+        }
+    })
+}
+
+/// Drops the spaces of tables, and their indexes, but for these.
+fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) -> Result<()> {
+    for (table, index) in spaces::made_indexes(TABLE_ID_FIRST)? {
+        match needed.get(&table) {
+            None if spaces::is_of_table(table)? => {
                 failpoint::reach("schema.dropping");
                 spaces::drop_space(table)?;
             }
-            Some(known) if !pending && index != 0 && known.indexes.iter().all(|i| i.id != index) => {
+            Some(known) if index != 0 && known.indexes.iter().all(|i| i.id != index) => {
                 // What was written before the end of a unique index was held to it, and members may not have come so
                 // far.
                 let deadline = Deadline::after_ms(MEMBERS_TIMEOUT_MS);
@@ -210,26 +154,17 @@ fn conform(node: &Node) -> Result<()> {
             _ => {}
         }
     }
-    for table in state.schema.tables.values() {
-        if !is_pending(table.id) {
-            spaces::align(table)?;
-        }
-        spaces::make(table)?;
-    }
-    let truncations = &storage::get()?.truncations;
-    let is_sharded = |table: TableId| state.schema.table_by_id(table).is_some_and(|table| !table.is_global());
-    let mut due = truncations.due(state).into_iter().filter(|(table, _)| is_sharded(*table));
-    due.try_for_each(|(table, change)| truncations.empty(table, change))
+    Ok(())
 }
 
-/// What Tarantool calls from its triggers on `_space` and `_index`.
+/// Waits until the other members of the replicaset have applied an entry of the log. Nothing is written to a global
+/// table between the announcement of a unique index and its end, so all instances find the same rows under it; but a
+/// member gets the index by replication, whether or not it has heard of the announcement.
 ///
-/// # Safety
-/// Called by Lua only, on the tx thread.
-pub unsafe extern "C-unwind" fn schema_changed(_: *mut lua_State) -> c_int {
-    if let Ok(node) = crate::node::get() {
-        node.storage_changed.notify_all();
-        node.raft.storage_changed();
-    }
-    0
+/// Errors: what keeps one that is online from it.
+pub(super) fn await_members(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    let state = node.state();
+    let replicaset = &state.topology.instance(&node.me.name)?.replicaset;
+    let others = state.topology.members(replicaset).filter(|member| member.is_online() && member.name != node.me.name);
+    others.map(|member| &member.name).try_for_each(|member| schema_change::ask(node, member, index, deadline))
 }

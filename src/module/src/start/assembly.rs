@@ -20,7 +20,7 @@ use crate::replication::acks;
 use crate::replication::history;
 use crate::router;
 use crate::schema::global_rows;
-use crate::schema::reconciler;
+use crate::schema::{inspector, reconciler};
 use crate::start::standing;
 use boot::Config;
 use catalog::State;
@@ -74,6 +74,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     on_change(&node.state());
     mastership::start(node)?;
     reconciler::start(node)?;
+    inspector::start(node)?;
     logins::start(node)?;
     history::start(node)?;
     watch::start(node);
@@ -123,6 +124,7 @@ fn on_change(state: &Arc<State>) {
     tell(&|| silence::on_change(node, state));
     tell(&|| report::on_change(node, state));
     tell(&|| reconciler::on_change());
+    tell(&|| inspector::on_change(state));
     tell(&|| logins::on_change());
     tell(&|| moving::on_change(node, state));
     tell(&|| governor::on_change());

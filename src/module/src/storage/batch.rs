@@ -85,6 +85,7 @@ impl Storage {
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
         self.look_at_lease();
         let tables = self.served();
+        let _begun = Rc::clone(&self.cohort.borrow());
         let mut answer = Vec::new();
         Batch::new(BoxStore::default(), &*tables, &self.guard).run_alone(operation, &mut answer);
         self.quiet.notify_all();

@@ -1,9 +1,9 @@
 //! Rows of global tables on this instance. They change only as entries of the Raft log are applied, in its order, so
-//! that every instance has the same; what is here does not yield.
+//! that every instance has the same; what applies them does not yield.
 
 use super::{BoxStore, Storage, TableSet};
 use crate::host::{IteratorKind, Space, Transaction, Tuple};
-use crud::batch::{Batch, Store};
+use crud::batch::{Batch, Store, pad};
 use crud::update::{self, check_tuple};
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
@@ -23,7 +23,7 @@ pub fn write(storage: &'static Storage, layout: &Layout, changes: &[u8]) -> Resu
 /// Errors: `SchemaChanged` while the table's rows are on their way here.
 pub fn get(layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
     super::get()?.check_readable(layout.table.id)?;
-    match Space(layout.table.id).get(0, key)? {
+    match Space(layout.table.id).get(0, key).map_err(super::spaces::out_of_step)? {
         Some(tuple) => {
             tuple.copy_to(out);
             Ok(true)
@@ -44,10 +44,13 @@ pub fn preview_update(
 ) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
     let preview = |operations: &[u8]| -> Result<Option<Vec<u8>>> {
         let transaction = Transaction::begin()?;
-        let mut row = Vec::new();
-        let is_found = BoxStore::default().update(layout.table.id, key, operations, &mut row)?;
-        transaction.rollback();
-        Ok(is_found.then_some(row))
+        let (mut store, mut row) = (BoxStore::default(), Vec::new());
+        let before = store.savepoint()?;
+        let is_found =
+            pad(&mut store, layout, key).and_then(|()| store.update(layout.table.id, key, operations, &mut row));
+        store.rollback_to(before)?;
+        transaction.commit()?;
+        Ok(is_found?.then_some(row))
     };
     let Some(row) = preview(operations)? else { return Ok(None) };
     match if check { check_tuple(layout, &row)? } else { None } {

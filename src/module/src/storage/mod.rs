@@ -10,12 +10,12 @@ pub mod global;
 pub mod moments;
 pub mod procedure;
 pub mod programs;
-pub mod rows;
 pub mod scan;
 pub mod select;
 pub mod spaces;
 mod store;
 pub mod truncation;
+pub mod undo;
 pub mod watching;
 
 use crate::host::{Deadline, Event, fiber, txn};
@@ -23,7 +23,7 @@ use crate::local::full;
 use crate::replication::acks;
 use crate::replication::lease;
 use catalog::{Move, MoveId, SchemaId, State};
-use crud::batch::Tables;
+use crud::batch::{Tables, no_such_table};
 use crud::{BucketGuard, BucketState, Layout};
 use foldhash::HashMap;
 use model::{Code, Error, InstanceName, Result, TableId, TableState};
@@ -40,6 +40,8 @@ use truncation::Truncations;
 #[derive(Debug, Default)]
 pub struct TableSet {
     by_id: HashMap<TableId, Arc<Layout>>,
+    /// Names of the tables that are left out because their rows are lost.
+    lost: HashMap<TableId, String>,
 }
 
 impl TableSet {
@@ -56,19 +58,29 @@ impl TableSet {
         let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         let layouts = operable.map(|table| match before.get(table.id) {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
-            _ => Arc::new(Layout::new(table.arc())),
+            Some(layout) => Arc::new(Layout::after(layout, table.arc())),
+            None => Arc::new(Layout::new(table.arc())),
         });
-        TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect() }
+        TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect(), ..TableSet::default() }
     }
 
-    /// The set without the sharded tables that are to be truncated, and the global ones that have not all of their
-    /// rows.
-    fn without(&self, due: &[(TableId, SchemaId)], unreadable: &BTreeSet<TableId>) -> TableSet {
+    /// The set without the sharded tables that are to be truncated, the global ones that have not all of their
+    /// rows, and those that are lost.
+    fn without(
+        &self,
+        due: &[(TableId, SchemaId)],
+        unreadable: &BTreeSet<TableId>,
+        lost: &BTreeSet<TableId>,
+    ) -> TableSet {
         let stays = |layout: &&Arc<Layout>| match layout.is_sharded() {
+            _ if lost.contains(&layout.table.id) => false,
             true => due.iter().all(|(table, _)| *table != layout.table.id),
             false => !unreadable.contains(&layout.table.id),
         };
-        TableSet { by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect() }
+        TableSet {
+            by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect(),
+            lost: lost.iter().filter_map(|id| Some((*id, self.get(*id)?.table.name.clone()))).collect(),
+        }
     }
 }
 
@@ -76,6 +88,20 @@ impl Tables for TableSet {
     fn layout(&self, id: TableId) -> Option<&Layout> {
         self.get(id).map(Arc::as_ref)
     }
+
+    fn check_present(&self, then: &Layout) -> Result<()> {
+        get()?.tables().get(then.table.id).map_or(Ok(()), |now| now.table.check_request(then.table.version))
+    }
+
+    fn why_not(&self, id: TableId) -> Error {
+        self.lost.get(&id).map_or_else(|| no_such_table(id), |name| lost(name))
+    }
+}
+
+/// What requests for a table get whose space somebody has dropped.
+pub fn lost(table: &str) -> Error {
+    Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space, and its rows with it, on a replicaset"))
+        .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
 }
 
 /// What this instance serves. One a process, on the tx thread.
@@ -88,6 +114,10 @@ pub struct Storage {
     pub truncations: Truncations,
     /// Global tables whose rows are still on their way here.
     unreadable: RefCell<BTreeSet<TableId>>,
+    /// Tables whose spaces were found to be gone.
+    lost: RefCell<BTreeSet<TableId>>,
+    /// Each operation that may yield holds a clone of this.
+    cohort: RefCell<Rc<()>>,
     /// Moves out of here whose buckets take no more writes.
     closed: RefCell<HashSet<MoveId>>,
     /// Finished moves to here whose source has said that it serves the buckets no more.
@@ -120,6 +150,8 @@ pub fn get() -> Result<&'static Storage> {
                 served: RefCell::default(),
                 truncations: Truncations::default(),
                 unreadable: RefCell::default(),
+                lost: RefCell::default(),
+                cohort: RefCell::default(),
                 closed: RefCell::default(),
                 released: RefCell::default(),
                 has_strays: Cell::new(false),
@@ -164,6 +196,19 @@ impl Storage {
         *self.unreadable.borrow_mut() = tables;
     }
 
+    /// Notes that a table's space is gone; the next `install` sees to it. Returns whether that is news.
+    pub fn note_lost(&self, table: TableId) -> bool {
+        self.lost.borrow_mut().insert(table)
+    }
+
+    /// Waits for the end of all operations that have begun: one on vinyl may still go by an earlier definition.
+    ///
+    /// Errors: `Cancelled`.
+    pub fn await_operations(&self) -> Result<()> {
+        let begun = self.cohort.take();
+        self.quiet.wait_until(Deadline::NEVER, "earlier writes", || (Rc::strong_count(&begun) == 1).then_some(()))
+    }
+
     /// The version of a table and how often its rows have gone all at once: with another one, a reader may have lost
     /// some on its way. None when it is not served.
     fn generation(&self, table: TableId) -> Option<(u64, u64)> {
@@ -171,8 +216,11 @@ impl Storage {
         served.get(table).map(|layout| (layout.table.version, self.truncations.emptied(table)))
     }
 
-    /// Errors: `SchemaChanged` while the rows of a global table are on their way here.
+    /// Errors: `SchemaChanged` while the rows of a global table are on their way here; `Corrupted` when they are lost.
     pub fn check_readable(&self, table: TableId) -> Result<()> {
+        if self.lost.borrow().contains(&table) {
+            return Err(self.served().why_not(table));
+        }
         match self.unreadable.borrow().contains(&table) {
             false => Ok(()),
             true => Err(Error::new(Code::SchemaChanged, "the table's rows are still on their way to this instance")),
@@ -181,7 +229,8 @@ impl Storage {
 
     /// Whether no table waits for a truncation.
     fn serves_all(&self) -> bool {
-        Rc::ptr_eq(&self.tables.borrow(), &self.served.borrow())
+        let served = self.served.borrow();
+        served.by_id.len() + served.lost.len() == self.tables.borrow().by_id.len()
     }
 
     /// Whether rows may be here that are not served.
@@ -225,8 +274,13 @@ impl Storage {
         let tables = Rc::new(TableSet::of(state, &self.tables.borrow()));
         let due = self.truncations.due(state);
         let unreadable = self.unreadable.borrow();
-        let serves_all = due.is_empty() && unreadable.is_empty();
-        let served = if serves_all { Rc::clone(&tables) } else { Rc::new(tables.without(&due, &unreadable)) };
+        let stays_lost = |id: &TableId| {
+            tables.get(*id).is_some() && spaces::is_lost(*id, state.schema.truncated.get(id).copied()).unwrap_or(true)
+        };
+        self.lost.borrow_mut().retain(stays_lost);
+        let lost = self.lost.borrow().clone();
+        let serves_all = due.is_empty() && unreadable.is_empty() && lost.is_empty();
+        let served = if serves_all { Rc::clone(&tables) } else { Rc::new(tables.without(&due, &unreadable, &lost)) };
         *self.tables.borrow_mut() = tables;
         *self.served.borrow_mut() = served;
         let Some(instance) = state.topology.instances.get(me) else { return };
@@ -235,7 +289,7 @@ impl Storage {
         let tables = self.tables();
         columns::install(state, |table| {
             let layout = tables.get(table).filter(|layout| is_master || !layout.is_sharded());
-            layout.map(|layout| layout.table.version)
+            layout.filter(|_| !lost.contains(&table)).map(|layout| layout.table.version)
         });
         let Some(map) = state.placement.map(&instance.tier) else { return };
         let mut guard = self.guard.borrow_mut();

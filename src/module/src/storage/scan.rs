@@ -5,6 +5,7 @@ use super::{BoxWalk, Storage, columns};
 use crate::host::Space;
 use crate::replication::lease;
 use crud::Layout;
+use crud::batch::Tables;
 use crud::chunks::Place;
 use crud::moment::{Moment, MomentScan};
 use crud::selection::{Condition, Operator, index_columns};
@@ -58,6 +59,9 @@ impl ScanCursor {
             Some(_) => columns::next_slice(table.id, place, columns, scan, walk, &mut batch)?,
             None => scan.next(walk, &mut batch.bytes, &mut batch.ends)?,
         };
+        if !has_more {
+            self.walk.check_index()?;
+        }
         self.bytes_last = batch.bytes.len();
         Ok((batch, has_more))
     }
@@ -125,7 +129,7 @@ impl Storage {
                 let message = format!("table \"{}\" was changed while the statement ran", table.name);
                 Err(Error::new(Code::SchemaChanged, message))
             }
-            None => Err(Error::new(Code::SchemaChanged, format!("table \"{}\" is not on this instance", table.name))),
+            None => Err(self.served().why_not(table.id)),
         }
     }
 

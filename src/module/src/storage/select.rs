@@ -2,6 +2,7 @@
 
 use super::{BoxWalk, Storage, spaces};
 use crate::host::{Call, Space};
+use crud::batch::{Tables, check_version};
 use crud::scan::{Found, find};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
@@ -11,19 +12,26 @@ use sharding::BucketRange;
 pub const DOOR: &str = "picodata.peer.select";
 
 /// Arguments: table id, selection, bucket ranges as `[first, last, first, last, ...]`, whether only the number is
-/// wanted. Returns an array of stored tuples in the selection's order, or the number.
+/// wanted, and from format 4 on the version of the router's definition.
+/// Returns an array of stored tuples in the selection's order, or the number.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let mut reader = Reader::new(&args);
-    if reader.array_len()? != 4 {
-        return Err(Error::new(Code::Argument, "picodata.peer.select takes four arguments"));
+    let count = reader.array_len()?;
+    if !(4..=5).contains(&count) {
+        return Err(Error::new(Code::Argument, "picodata.peer.select takes four or five arguments"));
     }
     let storage = super::get()?;
     let tables = storage.tables();
-    let layout = TableId::try_from(reader.uint()?).ok().and_then(|id| tables.get(id)).ok_or_else(no_such_table)?;
-    let selection = Selection::read_wire(layout, &mut reader)?;
+    let id = TableId::try_from(reader.uint()?).unwrap_or(0);
+    let layout = tables.get(id).ok_or_else(|| tables.why_not(id))?;
+    let selection = reader.raw()?;
     let buckets = read_ranges(&mut reader)?;
     let count_only = reader.bool()?;
+    let version = if count > 4 { reader.uint()? } else { 0 };
+    check_version(layout, version)?;
+    layout.table.check_request(version)?;
+    let selection = Selection::read_wire(layout, &mut Reader::new(selection))?;
     let found = storage.select(layout, &selection, &buckets, count_only)?;
     let mut reply = Vec::new();
     if count_only {
@@ -33,11 +41,6 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         found.tuples.iter().for_each(|tuple| reply.extend_from_slice(tuple));
     }
     call.reply(&reply)
-}
-
-fn no_such_table() -> Error {
-    let message = "the table is not on this instance: it was dropped, is not here yet, or is being emptied";
-    Error::new(Code::SchemaChanged, message)
 }
 
 impl Storage {
@@ -52,7 +55,8 @@ impl Storage {
         count_only: bool,
     ) -> Result<Found> {
         let id = layout.table.id;
-        let before = self.generation(id).ok_or_else(no_such_table)?;
+        let before = self.generation(id).ok_or_else(|| self.served().why_not(id))?;
+        self.served().check_present(layout)?;
         let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
         let found = if count_only && self.is_whole(layout, selection, buckets) {
             Found { count: Space(id).len(0)? as u64, ..Found::default() }

@@ -5,10 +5,13 @@
 
 use super::truncation;
 use crate::host::{IteratorKind, Space, Transaction};
+use catalog::SchemaId;
 use crud::compare::field_of;
 use crud::selection::PRIMARY_INDEX_NAME;
 use model::msgpack::{self, Reader};
-use model::{Code, Error, Index, Result, Table, TableId};
+use model::{Code, Engine, Error, Index, Result, Table, TableId};
+use serde::Deserialize;
+use std::collections::BTreeMap;
 
 /// Tarantool's catalogue of spaces.
 const SPACE: Space = Space(280);
@@ -20,8 +23,10 @@ const TRUNCATE: Space = Space(330);
 const ADMIN: u64 = 1;
 /// Tarantool's replication group of rows that stay on their instance.
 const LOCAL_GROUP: u64 = 1;
-/// The field of an index's row that has its name.
-const INDEX_NAME: usize = 2;
+/// Fields of the rows of these catalogues.
+const NAME: usize = 2;
+const INDEX_PARTS: usize = 5;
+const SPACE_FORMAT: usize = 6;
 /// The name of the field that no user sees.
 const BUCKET_FIELD: &str = "_pico_bucket_id";
 
@@ -61,6 +66,29 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
         row.clear();
     }
     Ok(has_primary && wanted == table.indexes.iter().filter(|index| index.unique).count())
+}
+
+/// Whether the space and its indexes take NULL wherever the definition does.
+///
+/// Errors: what Tarantool says.
+pub fn takes_nulls_of(table: &Table) -> Result<bool> {
+    let takes_nulls = |row: &[u8], at: usize| {
+        let fields = field_of(row, at).and_then(|list| rmp_serde::from_slice::<Vec<Field>>(list).ok());
+        fields.unwrap_or_default().iter().enumerate().all(|(place, Field { field, is_nullable })| {
+            let position = field.unwrap_or(place).checked_sub(table.stored_offset());
+            *is_nullable || position.and_then(|at| table.columns.get(at)).is_none_or(|column| !column.nullable)
+        })
+    };
+    let in_space = find_space(table.id)?.is_some_and(|space| takes_nulls(&space, SPACE_FORMAT));
+    Ok(in_space && index_rows(table.id)?.values().all(|index| takes_nulls(index, INDEX_PARTS)))
+}
+
+/// A field of a space's format, or a part of an index, which says the field's number.
+#[derive(Deserialize)]
+struct Field {
+    field: Option<usize>,
+    #[serde(default)]
+    is_nullable: bool,
 }
 
 /// Whether an index is here and unique.
@@ -108,7 +136,7 @@ pub fn align(table: &Table) -> Result<()> {
     }
 }
 
-/// Makes the space with all its indexes, or those indexes that are missing. An index on rows that are there is built
+/// Makes the space with all its indexes, or those indexes that are missing or differ. An index on rows that are there is built
 /// now, which takes its time and may yield.
 ///
 /// Errors: `AlreadyExists` when another table's space has the id or the name, `DuplicateKey` when a unique index finds
@@ -122,51 +150,89 @@ pub fn make(table: &Table) -> Result<()> {
         }
         None => return make_all(table),
     }
-    if !has_index(table.id, 0)? {
-        INDEX.insert(&primary_row(table))?;
-    }
-    rename_indexes(table)?;
-    for index in &table.indexes {
-        if !has_index(table.id, index.id)? {
-            INDEX.insert(&index_row(table, index))?;
+    let names = table.indexes.iter().map(|index| (vec![table.id.into(), index.id.into()], index.name.as_str()));
+    rename(INDEX, names)?;
+    let present = index_rows(table.id)?;
+    for (id, row) in defined_index_rows(table) {
+        if present.get(&id) != Some(&row) {
+            build_index(table, id, &row)?;
         }
     }
-    Ok(())
+    truncation::remember(table.id)
 }
 
-/// Gives the indexes that are here the names of their definitions.
-fn rename_indexes(table: &Table) -> Result<()> {
+/// Tarantool 2.6 leaves a duplicate that is written during the build out of a unique index, and forgets the error with
+/// the next write: so the rows are counted.
+fn build_index(table: &Table, id: u32, row: &[u8]) -> Result<()> {
+    if table.engine == Engine::Vinyl {
+        return INDEX.replace(row).map(drop);
+    }
+    let transaction = Transaction::begin()?;
+    INDEX.replace(row)?;
+    if Space(table.id).len(id)? != Space(table.id).len(0)? {
+        let message = format!("rows with equal keys were written while index \"{}\" was built", name_of(row)?);
+        return Err(Error::new(Code::DuplicateKey, message));
+    }
+    transaction.commit()
+}
+
+/// Gives the spaces that are here the names of their tables.
+///
+/// Errors: what Tarantool says.
+pub fn rename_spaces<'t>(tables: impl Iterator<Item = &'t Table>) -> Result<()> {
+    rename(SPACE, tables.map(|table| (vec![table.id.into()], table.name.as_str())))
+}
+
+/// Sets the names in rows of a catalogue, by their keys.
+fn rename<'n>(catalogue: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>) -> Result<()> {
+    let set_name = |ids: &[u64], name: &str| {
+        let mut operations = Vec::new();
+        msgpack::write_array_len(&mut operations, 1);
+        msgpack::write_array_len(&mut operations, 3);
+        msgpack::write_str(&mut operations, "=");
+        msgpack::write_uint(&mut operations, NAME as u64);
+        msgpack::write_str(&mut operations, name);
+        catalogue.update(0, &key(ids), &operations, 0).map(drop)
+    };
     let mut renamed = Vec::new();
-    for index in &table.indexes {
-        let Some(row) = INDEX.get(0, &key(&[table.id.into(), index.id.into()]))? else { continue };
-        let row = row.to_vec();
-        if field_of(&row, INDEX_NAME).and_then(|field| Reader::new(field).str().ok()) != Some(&index.name) {
-            renamed.push(index);
+    for (ids, name) in names {
+        if let Some(row) = catalogue.get(0, &key(&ids))?
+            && name_of(&row.to_vec())? != name
+        {
+            renamed.push((ids, name));
         }
     }
     // Two may have changed names.
-    renamed.iter().try_for_each(|index| rename_index(table.id, index.id, &format!("_pico_renamed_{}", index.id)))?;
-    renamed.iter().try_for_each(|index| rename_index(table.id, index.id, &index.name))
-}
-
-fn rename_index(table: TableId, index: u32, name: &str) -> Result<()> {
-    let mut operations = Vec::new();
-    msgpack::write_array_len(&mut operations, 1);
-    msgpack::write_array_len(&mut operations, 3);
-    msgpack::write_str(&mut operations, "=");
-    msgpack::write_uint(&mut operations, INDEX_NAME as u64);
-    msgpack::write_str(&mut operations, name);
-    INDEX.update(0, &key(&[table.into(), index.into()]), &operations, 0).map(drop)
+    renamed.iter().skip(1).try_for_each(|(ids, _)| set_name(ids, &format!("_pico_renamed_{ids:?}")))?;
+    renamed.iter().try_for_each(|(ids, name)| set_name(ids, name))
 }
 
 fn make_all(table: &Table) -> Result<()> {
     let transaction = Transaction::begin()?;
     SPACE.insert(&space_row(table))?;
-    INDEX.insert(&primary_row(table))?;
-    for index in &table.indexes {
-        INDEX.insert(&index_row(table, index))?;
+    for row in defined_index_rows(table).values() {
+        INDEX.insert(row)?;
     }
+    truncation::remember(table.id)?;
     transaction.commit()
+}
+
+/// Whether a space was made for a table, and not by somebody's hand. Older builds left no marks.
+///
+/// Errors: what Tarantool says.
+pub fn is_of_table(space: TableId) -> Result<bool> {
+    let mut bucket = Vec::new();
+    write_field(&mut bucket, BUCKET_FIELD, "unsigned", false);
+    let has_buckets =
+        |row: Vec<u8>| field_of(&row, SPACE_FORMAT).and_then(|format| field_of(format, 0)) == Some(&bucket);
+    Ok(truncation::mark(space).is_some() || find_space(space)?.is_some_and(has_buckets))
+}
+
+/// Whether the table's rows were on this replicaset and are gone with their space, and no TRUNCATE has accepted that.
+///
+/// Errors: what Tarantool says.
+pub fn is_lost(table: TableId, truncated: Option<SchemaId>) -> Result<bool> {
+    Ok(!has_index(table, 0)? && truncation::mark(table).is_some_and(|seen| seen >= truncated.unwrap_or(0)))
 }
 
 /// All indexes, as (space, index), of the spaces from this id on.
@@ -200,7 +266,7 @@ pub fn drop_space(table: TableId) -> Result<()> {
         return Ok(());
     }
     let transaction = Transaction::begin()?;
-    for index in index_ids(table)?.into_iter().rev() {
+    for index in index_rows(table)?.into_keys().rev() {
         INDEX.delete(0, &key(&[table.into(), index.into()]))?;
     }
     TRUNCATE.delete(0, &key(&[table.into()]))?;
@@ -209,8 +275,17 @@ pub fn drop_space(table: TableId) -> Result<()> {
     transaction.commit()
 }
 
-fn find_space(table: TableId) -> Result<Option<Vec<u8>>> {
+/// The row of Tarantool's catalogue for a space.
+pub fn find_space(table: TableId) -> Result<Option<Vec<u8>>> {
     Ok(SPACE.get(0, &key(&[table.into()]))?.map(|tuple| tuple.to_vec()))
+}
+
+/// A replica's spaces and its catalog follow a change at different times: what it misses meanwhile is worth waiting for.
+pub fn out_of_step(error: Error) -> Error {
+    match error.code {
+        Code::NoSuchTable | Code::NoSuchIndex => Error { code: Code::SchemaChanged, ..error },
+        _ => error,
+    }
 }
 
 /// Whether an index is here.
@@ -220,20 +295,25 @@ pub fn has_index(table: TableId, index: u32) -> Result<bool> {
     Ok(INDEX.get(0, &key(&[table.into(), index.into()]))?.is_some())
 }
 
-fn index_ids(table: TableId) -> Result<Vec<u32>> {
+/// The rows that Tarantool's catalogue has for the indexes of a space, by their ids.
+///
+/// Errors: what Tarantool says.
+pub fn index_rows(table: TableId) -> Result<BTreeMap<u32, Vec<u8>>> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Eq, &key(&[table.into()]))?;
-    let (mut ids, mut row) = (Vec::new(), Vec::new());
+    let (mut rows, mut row) = (BTreeMap::new(), Vec::new());
     while iterator.copy_next(&mut row)? {
-        let id = field_of(&row, 1).and_then(|field| Reader::new(field).uint().ok());
-        ids.extend(id.and_then(|id| u32::try_from(id).ok()));
-        row.clear();
+        let (id, _) = uniqueness(&row)?;
+        rows.insert(id, std::mem::take(&mut row));
     }
-    Ok(ids)
+    Ok(rows)
 }
 
-fn name_of(space: &[u8]) -> Result<String> {
-    let name = field_of(space, 2).and_then(|field| Reader::new(field).str().ok());
-    name.map(str::to_owned).ok_or_else(|| Error::new(Code::Corrupted, "a row of Tarantool's _space can not be read"))
+/// The name in the row of a space or an index.
+///
+/// Errors: `Corrupted`.
+pub fn name_of(row: &[u8]) -> Result<&str> {
+    let name = field_of(row, NAME).and_then(|field| Reader::new(field).str().ok());
+    name.ok_or_else(|| Error::new(Code::Corrupted, "a row of Tarantool's catalogue can not be read"))
 }
 
 fn key(parts: &[u64]) -> Vec<u8> {
@@ -244,7 +324,7 @@ fn key(parts: &[u64]) -> Vec<u8> {
 }
 
 /// `[id, owner, name, engine, field count, flags, format]`
-fn space_row(table: &Table) -> Vec<u8> {
+pub fn space_row(table: &Table) -> Vec<u8> {
     let mut out = Vec::new();
     msgpack::write_array_len(&mut out, 7);
     msgpack::write_uint(&mut out, table.id.into());
@@ -278,6 +358,11 @@ fn write_field(out: &mut Vec<u8>, name: &str, host_type: &str, is_nullable: bool
     msgpack::write_str(out, host_type);
     msgpack::write_str(out, "is_nullable");
     msgpack::write_bool(out, is_nullable);
+}
+
+/// The rows that Tarantool's catalogue should have for the table's indexes, by their ids.
+pub fn defined_index_rows(table: &Table) -> BTreeMap<u32, Vec<u8>> {
+    table.indexes.iter().map(|index| (index.id, index_row(table, index))).chain([(0, primary_row(table))]).collect()
 }
 
 fn primary_row(table: &Table) -> Vec<u8> {
@@ -314,7 +399,8 @@ fn index_row_of(table: TableId, id: u32, name: &str, unique: bool, parts: &[u8])
 
 fn write_column_part(out: &mut Vec<u8>, table: &Table, column: usize) {
     let definition = &table.columns[column];
-    write_part(out, column + table.stored_offset(), definition.ty.host_type(), definition.is_nullable_in_box());
+    let is_nullable = definition.is_nullable_in_box() && !table.primary_key.contains(&column);
+    write_part(out, column + table.stored_offset(), definition.ty.host_type(), is_nullable);
 }
 
 fn write_part(out: &mut Vec<u8>, field: usize, host_type: &str, is_nullable: bool) {

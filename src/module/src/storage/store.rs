@@ -1,14 +1,15 @@
 //! Box as the crate `crud` wants it: `Store` for the operations of a batch, `Walk` for an index.
 
+use super::undo::{self, Before};
 use crate::host::txn::Bookmark;
 use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber};
 use crate::local::memory;
 use crate::replication::acks;
-use crud::Layout;
 use crud::batch::Store;
 use crud::scan::{Direction, Walk};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::INDEX_BASE;
+use crud::{Layout, RowWriter};
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
 
@@ -17,12 +18,16 @@ use std::sync::Arc;
 pub struct BoxStore {
     transaction: Option<Transaction>,
     has_written: bool,
+    /// The rows that were written, where Tarantool must not roll back: see `undo`.
+    undo: Option<Vec<Before>>,
 }
 
 impl Store for BoxStore {
-    type Savepoint = Bookmark;
+    /// With the length that `undo` had, if it is kept.
+    type Savepoint = (Bookmark, Option<usize>);
 
     fn begin(&mut self) -> Result<()> {
+        self.undo = undo::is_needed().then(Vec::new);
         self.transaction = Some(Transaction::begin()?);
         Ok(())
     }
@@ -36,7 +41,7 @@ impl Store for BoxStore {
             return Err(Error::internal("a commit without a transaction"));
         };
         let commit = acks::begin_commit()?;
-        transaction.commit()?;
+        transaction.commit().map_err(in_our_words)?;
         drop(commit);
         match durability {
             Durability::Replicated if self.has_written => acks::await_in_sync(),
@@ -52,33 +57,45 @@ impl Store for BoxStore {
         self.transaction = None;
     }
 
-    fn savepoint(&mut self) -> Result<Bookmark> {
-        Bookmark::new()
+    fn savepoint(&mut self) -> Result<Self::Savepoint> {
+        // The caller's transaction is one of global tables, on memtx.
+        if self.transaction.is_none() && self.undo.is_none() && undo::is_needed() {
+            self.undo = Some(Vec::new());
+        }
+        Ok((Bookmark::new()?, self.undo.as_ref().map(Vec::len)))
     }
 
-    fn rollback_to(&mut self, savepoint: Bookmark) -> Result<()> {
-        savepoint.rollback()
+    fn rollback_to(&mut self, (bookmark, len): Self::Savepoint) -> Result<()> {
+        let written =
+            self.undo.as_mut().zip(len).and_then(|(undo, len)| (len < undo.len()).then(|| undo.split_off(len)));
+        match written.map(|written| written.into_iter().rev().try_for_each(Before::restore)) {
+            Some(Ok(())) => Ok(()),
+            _ => bookmark.rollback(),
+        }
     }
 
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        append(Space(space).get(0, key)?, out)
+        append(Space(space).get(0, key).map_err(in_our_words)?, out)
     }
 
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         self.has_written = true;
         self.admit(space, tuple)?;
-        Space(space).insert(tuple).map(drop).map_err(plain_duplicate)
+        self.remember(space, Row::Tuple(tuple))?;
+        Space(space).insert(tuple).map(drop).map_err(in_our_words)
     }
 
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         self.has_written = true;
         self.admit(space, tuple)?;
-        Space(space).replace(tuple).map(drop).map_err(plain_duplicate)
+        self.remember(space, Row::Tuple(tuple))?;
+        Space(space).replace(tuple).map(drop).map_err(in_our_words)
     }
 
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
         self.has_written = true;
-        let old = Space(space).delete(0, key)?;
+        self.remember(space, Row::Key(key))?;
+        let old = Space(space).delete(0, key).map_err(in_our_words)?;
         match out {
             Some(out) => append(old, out),
             None => Ok(old.is_some()),
@@ -87,11 +104,34 @@ impl Store for BoxStore {
 
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.has_written = true;
-        append(Space(space).update(0, key, operations, INDEX_BASE).map_err(plain_duplicate)?, out)
+        self.remember(space, Row::Key(key))?;
+        append(Space(space).update(0, key, operations, INDEX_BASE).map_err(in_our_words)?, out)
     }
 }
 
+/// How a write names its row.
+enum Row<'a> {
+    Key(&'a [u8]),
+    Tuple(&'a [u8]),
+}
+
 impl BoxStore {
+    /// Notes a row of memtx that is about to be written, if `undo` is kept.
+    fn remember(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
+        let Some(undo) = &mut self.undo else { return Ok(()) };
+        let tables = super::get()?.tables();
+        let Some(layout) = tables.get(space).filter(|layout| layout.table.engine == Engine::Memtx) else {
+            return Ok(());
+        };
+        let mut key = Vec::new();
+        match row {
+            Row::Key(given) => key.extend_from_slice(given),
+            Row::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
+        }
+        undo.push(Before::read(Space(space), key)?);
+        Ok(())
+    }
+
     /// Whether there is room for a row. What the cluster's log writes, in a transaction that is not this store's, has
     /// room of its own.
     fn admit(&self, space: TableId, tuple: &[u8]) -> Result<()> {
@@ -103,8 +143,8 @@ impl BoxStore {
     }
 }
 
-/// A duplicate key in the words of tables: Tarantool speaks of spaces and of our name for the primary index.
-fn plain_duplicate(error: Error) -> Error {
+/// An error in the words of tables: Tarantool speaks of spaces and of our name for the primary index.
+fn in_our_words(error: Error) -> Error {
     // Tarantool 2.6 has these names in single quotes; later versions in double ones, and the row behind them.
     let mut quoted = error.message.split(['\'', '"']).skip(1).step_by(2);
     match (error.code, quoted.next(), quoted.next()) {
@@ -115,6 +155,8 @@ fn plain_duplicate(error: Error) -> Error {
             error.code,
             format!("table \"{table}\" already has a row with this key of its index \"{index}\""),
         ),
+        // Vinyl has undone the transaction, for another one or a change of the space: the router sends it again.
+        (Code::Conflict, ..) => Error { code: Code::NotReady, ..error },
         _ => error,
     }
 }
@@ -137,6 +179,12 @@ impl BoxWalk {
     pub fn new(space: TableId, index: u32) -> Self {
         Self { space: Space(space), index, iterator: None }
     }
+
+    /// Errors: `SchemaChanged` when the index is gone, which ends an iterator without an error.
+    pub fn check_index(&self) -> Result<()> {
+        let gone = || Error::new(Code::SchemaChanged, "an index was dropped while it was read");
+        super::spaces::has_index(self.space.0, self.index)?.then_some(()).ok_or_else(gone)
+    }
 }
 
 impl Walk for BoxWalk {
@@ -150,7 +198,7 @@ impl Walk for BoxWalk {
         let mut bytes = Vec::with_capacity(key.len() + 5);
         msgpack::write_array_len(&mut bytes, parts);
         bytes.extend_from_slice(key);
-        self.iterator = Some(self.space.iterate(self.index, kind, &bytes)?);
+        self.iterator = Some(self.space.iterate(self.index, kind, &bytes).map_err(super::spaces::out_of_step)?);
         Ok(())
     }
 

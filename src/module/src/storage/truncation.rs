@@ -3,7 +3,7 @@
 //! The catalog says which schema change truncated a table last. The space below says which of them the rows of this
 //! replicaset have seen: the mark is written in the transaction that empties the table, and is replicated with it, so
 //! no crash and no change of masters parts the two. A table whose mark is behind the catalog is not served before it is
-//! empty.
+//! empty. Every table that the replicaset has had has a mark: that tells a lost space from one that was never made.
 
 use crate::host::{Space, Transaction, failpoint};
 use crate::local::notes::TRUNCATIONS;
@@ -71,22 +71,36 @@ impl Truncations {
 
 /// The last truncation that the rows of a table here have seen; 0 for none.
 pub fn seen(table: TableId) -> SchemaId {
-    let row = TRUNCATIONS.get(0, &key(table)).ok().flatten().map(|row| row.to_vec());
-    let change = row.and_then(|row| {
-        let mut reader = Reader::new(&row);
-        reader.array_len().and_then(|_| reader.uint()).and_then(|_| reader.uint()).ok()
-    });
-    change.unwrap_or(0)
+    mark(table).unwrap_or(0)
 }
 
-fn empty(table: TableId, change: SchemaId) -> Result<()> {
+/// The same; None for a table that this replicaset has never had.
+pub fn mark(table: TableId) -> Option<SchemaId> {
+    let row = TRUNCATIONS.get(0, &key(table)).ok()??.to_vec();
+    let mut reader = Reader::new(&row);
+    reader.array_len().and_then(|_| reader.uint()).and_then(|_| reader.uint()).ok()
+}
+
+/// Notes that the replicaset has the table.
+///
+/// Errors: what Tarantool says.
+pub fn remember(table: TableId) -> Result<()> {
+    if mark(table).is_some() { Ok(()) } else { set_mark(table, 0) }
+}
+
+/// Errors: what Tarantool says.
+pub fn set_mark(table: TableId, change: SchemaId) -> Result<()> {
     let mut mark = Vec::with_capacity(16);
     msgpack::write_array_len(&mut mark, 2);
     msgpack::write_uint(&mut mark, table.into());
     msgpack::write_uint(&mut mark, change);
+    TRUNCATIONS.replace(&mark).map(drop)
+}
+
+fn empty(table: TableId, change: SchemaId) -> Result<()> {
     let transaction = Transaction::begin()?;
     Space(table).truncate()?;
-    TRUNCATIONS.replace(&mark)?;
+    set_mark(table, change)?;
     failpoint::reach("truncate.emptying");
     transaction.commit()?;
     failpoint::reach("truncate.emptied");

@@ -21,7 +21,8 @@ use model::error::nearest;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
 use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
 use sqlparser::ast::{
-    CheckConstraint, Expr, IndexColumn, OrderByExpr, PrimaryKeyConstraint, SqlOption, TableConstraint, UniqueConstraint,
+    CheckConstraint, Expr, IndexColumn, ObjectName, OrderByExpr, PrimaryKeyConstraint, SqlOption, TableConstraint,
+    UniqueConstraint,
 };
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
@@ -139,7 +140,7 @@ fn drop(source: &mut Source) -> Result<SchemaStatement> {
         _ if is_routine => SchemaAction::DropRoutine { name, if_exists },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
-    finish_all(source, names.into_iter().map(action).collect())
+    Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, names.into_iter().map(action).collect())? })
 }
 
 fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
@@ -167,7 +168,7 @@ pub(super) fn finish(source: &mut Source, action: SchemaAction) -> Result<Schema
 pub(super) fn finish_all(source: &mut Source, actions: Vec<SchemaAction>) -> Result<SchemaStatement> {
     let mut clauses = TableClauses::default();
     while common_clause(source, &mut clauses)? {}
-    Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms })
+    Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, is_one_drop: false })
 }
 
 /// `WAIT APPLIED GLOBALLY | LOCALLY` or `OPTION (TIMEOUT = s)`; false when neither is next.
@@ -226,7 +227,11 @@ fn create_table(source: &mut Source) -> Result<SchemaStatement> {
     let clauses = table_clauses(source)?;
     let timeout_ms = clauses.timeout_ms;
     let table = Assembly { source, name, columns }.table(&constraints, clauses)?;
-    Ok(SchemaStatement { actions: vec![SchemaAction::CreateTable { table, if_not_exists }], timeout_ms })
+    Ok(SchemaStatement {
+        actions: vec![SchemaAction::CreateTable { table, if_not_exists }],
+        timeout_ms,
+        is_one_drop: false,
+    })
 }
 
 fn table_clauses(source: &mut Source) -> Result<TableClauses> {
@@ -296,8 +301,14 @@ fn distribution(source: &mut Source) -> Result<DistributionDraft> {
 
 /// The plain columns of an index or a key. Their directions say nothing: an index is read from either end.
 pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<Vec<Name>> {
+    // Texts are ordered by their bytes in every index, which is what these classes ask for.
+    let is_usual = |class: &ObjectName| {
+        ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
+    };
     let plain = |column: &IndexColumn| match &column.column {
-        OrderByExpr { expr: Expr::Identifier(ident), .. } if column.operator_class.is_none() => Ok(fold(ident)),
+        OrderByExpr { expr: Expr::Identifier(ident), .. } if column.operator_class.as_ref().is_none_or(is_usual) => {
+            Ok(fold(ident))
+        }
         other => Err(source.unsupported(&format!("\"{other}\" in an index"), None).with_hint("name plain columns")),
     };
     columns.iter().map(plain).collect()
@@ -335,6 +346,7 @@ impl Assembly<'_, '_> {
             primary_key,
             state: TableState::Preparing,
             checks: self.checks(constraints)?,
+            rewrites: Default::default(),
             durability: clauses.durability.unwrap_or_default(),
         };
         for (position, draft) in self.columns.into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! ALTER TABLE, ALTER INDEX and COMMENT. Each change is carried out by the whole cluster or not at all.
+//! ALTER TABLE, ALTER INDEX and COMMENT.
 
 use crate::front::ddl::{durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::ddl_column::column;
@@ -6,7 +6,7 @@ use crate::front::parse::Source;
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
 use crate::syntax::{Name, PUBLIC, fold};
-use model::{Code, Error, Result};
+use model::Result;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, CheckConstraint, ColumnDef, ObjectName, ObjectNamePart,
     RenameTableNameKind, TableConstraint, UniqueConstraint,
@@ -28,8 +28,14 @@ pub(super) fn alter_table(source: &mut Source) -> Result<SchemaStatement> {
     let mut actions = Vec::new();
     loop {
         let operation = source.ask(Parser::parse_alter_table_operation)?;
-        let alteration = Box::new(draft(source, operation)?);
-        actions.push(SchemaAction::AlterTable { table: table.clone(), if_exists, alteration });
+        let drafts = match operation {
+            AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
+                add_column(source, &column_def, if_not_exists)?
+            }
+            operation => vec![draft(source, operation)?],
+        };
+        let action = |draft| SchemaAction::AlterTable { table: table.clone(), if_exists, alteration: Box::new(draft) };
+        actions.extend(drafts.into_iter().map(action));
         if !source.parser.consume_token(&Token::Comma) {
             return finish_all(source, actions);
         }
@@ -79,9 +85,6 @@ pub(super) fn comment(source: &mut Source) -> Result<SchemaStatement> {
 fn draft(source: &Source, operation: AlterTableOperation) -> Result<AlterDraft> {
     use AlterTableOperation as O;
     Ok(match operation {
-        O::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
-            add_column(source, &column_def, if_not_exists)?
-        }
         O::DropColumn { column_names, if_exists, drop_behavior: _, .. } => match &column_names[..] {
             [name] => AlterDraft::DropColumn { column: fold(name), if_exists },
             _ => return Err(source.unsupported("DROP COLUMN of several columns", None)),
@@ -109,13 +112,18 @@ fn one_part(source: &Source, name: &ObjectName) -> Result<Name> {
     source.one_part(name)
 }
 
-fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> Result<AlterDraft> {
-    let draft = column(source, definition)?;
-    if draft.primary || draft.unique.is_some() || !draft.checks.is_empty() {
-        let error = source.unsupported("ADD COLUMN with a constraint", draft.name.at);
+/// The column, then its constraints.
+fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> Result<Vec<AlterDraft>> {
+    let mut draft = column(source, definition)?;
+    let unique = draft.unique.take().map(|name| AlterDraft::AddUnique { name, columns: vec![draft.name.clone()] });
+    let checks = draft.checks.drain(..).map(|(name, condition)| AlterDraft::AddCheck { name, condition });
+    let key = draft.primary.then(|| AlterDraft::AddPrimaryKey { columns: vec![draft.name.clone()] });
+    let constraints: Vec<AlterDraft> = checks.chain(key).chain(unique).collect();
+    if if_not_exists && !constraints.is_empty() {
+        let error = source.unsupported("ADD COLUMN IF NOT EXISTS with a constraint", draft.name.at);
         return Err(error.with_hint("add the column first, then the constraint with ADD CONSTRAINT"));
     }
-    Ok(AlterDraft::AddColumn { column: draft.finish(false), if_not_exists })
+    Ok([AlterDraft::AddColumn { column: draft.finish(false), if_not_exists }].into_iter().chain(constraints).collect())
 }
 
 fn alter_column(source: &Source, column: Name, op: AlterColumnOperation) -> Result<AlterDraft> {
@@ -124,8 +132,8 @@ fn alter_column(source: &Source, column: Name, op: AlterColumnOperation) -> Resu
         AlterColumnOperation::DropNotNull => AlterDraft::DropNotNull { column },
         AlterColumnOperation::SetDefault { value } => AlterDraft::SetDefault { column, value },
         AlterColumnOperation::DropDefault => AlterDraft::DropDefault { column },
-        AlterColumnOperation::SetDataType { data_type, using: None, .. } => {
-            AlterDraft::SetType { column, ty: column_type(&data_type)? }
+        AlterColumnOperation::SetDataType { data_type, using, .. } => {
+            AlterDraft::SetType { column, ty: column_type(&data_type)?, using }
         }
         other => {
             let error = source.unsupported(&format!("ALTER COLUMN ... {other}"), column.at);
@@ -143,9 +151,8 @@ fn add_constraint(source: &Source, constraint: TableConstraint) -> Result<AlterD
             Ok(AlterDraft::AddUnique { name: name.as_ref().map(fold), columns: index_columns(source, &columns)? })
         }
         TableConstraint::ForeignKey(_) => Err(no_foreign_keys()),
-        TableConstraint::PrimaryKey(_) => {
-            let message = "the primary key of a table can not be changed: rows are placed by it";
-            Err(Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it"))
+        TableConstraint::PrimaryKey(key) => {
+            Ok(AlterDraft::AddPrimaryKey { columns: index_columns(source, &key.columns)? })
         }
         other => Err(source.unsupported(&format!("the constraint \"{other}\""), None)),
     }

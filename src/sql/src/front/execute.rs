@@ -278,7 +278,7 @@ fn may_pass(code: Code) -> bool {
 }
 
 /// Whether the cause may be that this instance has not heard yet of a table, a column, a procedure or a right.
-fn may_be_old_news(code: Code) -> bool {
+pub(super) fn may_be_old_news(code: Code) -> bool {
     matches!(
         code,
         Code::NoSuchTable | Code::NoSuchColumn | Code::NoSuchIndex | Code::NoSuchFunction | Code::AccessDenied

@@ -1,7 +1,9 @@
 //! Schema statements on a worker thread: those that are one change of the schema, and those that take several steps.
 
+use crate::cluster::Cluster;
 use crate::front::change::quoted;
-use crate::front::execute::{Answer, Execution};
+use crate::front::draft::Draft;
+use crate::front::execute::{Answer, Execution, Within, may_be_old_news};
 use crate::front::parse::parse;
 use crate::front::rights;
 use crate::front::schema_change;
@@ -9,31 +11,64 @@ use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, Sche
 use crate::front::views;
 use crate::syntax::{self, Name};
 use model::routine::{Language, RoutineKind};
-use model::{Code, Column, ColumnType, Error, Result, Target, View};
+use model::{Code, Column, ColumnType, Error, Result, SchemaChange, Target, View};
 use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 impl Execution<'_> {
-    /// Carries out the changes one after another.
+    /// Carries out the changes of a text, all or none.
     pub(super) async fn schema(&self, schema: &SchemaStatement) -> Result<Answer> {
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
         };
-        // Changes of one table may build on one another.
-        let is_of_one = matches!(schema.actions.first(), Some(SchemaAction::AlterTable { .. }));
-        if schema.actions.len() > 1 && !is_of_one {
-            let known = self.cluster.schema();
-            schema.actions.iter().try_for_each(|action| schema_change::check_names(action, self.text, &*known))?;
+        match &schema.actions[..] {
+            [action] => return self.action(action, deadline).await.map(Answer::Count),
+            drops if schema.is_one_drop && !self.cluster.schema().takes_batches() => {
+                self.singly(drops, deadline).await?
+            }
+            actions => self.together(actions, deadline).await?,
         }
-        let mut count = 0;
-        for (done, action) in schema.actions.iter().enumerate() {
-            count += match self.action(action, deadline).await {
+        Ok(Answer::Count(0))
+    }
+
+    /// Carries out actions as one batch.
+    async fn together(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
+        let Some(batch) = self.drafted(actions, deadline).await? else { return Ok(()) };
+        self.within.began_writing.store(true, Ordering::Relaxed);
+        self.cluster.change_schema(batch, deadline).await.map_err(|error| match error.code {
+            // The draft took these names, so the schema is another by now: IF EXISTS has to look again.
+            code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_old_news(code) => {
+                Error { code: Code::SchemaChanged, ..error }
+            }
+            _ => error,
+        })
+    }
+
+    async fn drafted(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
+        let draft = Arc::new(Draft::new(self.cluster));
+        let cluster: Arc<dyn Cluster> = draft.clone();
+        let within = Within { began_writing: Arc::default(), ..self.within.clone() };
+        let drafting = Execution { cluster: &cluster, within: &within, ..*self };
+        for action in actions {
+            if matches!(action, SchemaAction::CreateTableAs { with_data: true, .. }) {
+                let message = "CREATE TABLE AS writes rows, which is not supported together with other schema changes";
+                return Err(Error::new(Code::Unsupported, message).with_hint("send it by itself, or say WITH NO DATA"));
+            }
+            drafting.action(action, deadline).await?;
+        }
+        Ok(draft.batch())
+    }
+
+    /// DROP of several things while older instances know no batches.
+    async fn singly(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
+        self.drafted(drops, deadline).await?;
+        for (done, action) in drops.iter().enumerate() {
+            match self.change(action, None, deadline).await {
                 Err(error) if done > 0 => {
-                    let message =
-                        format!("{done} of {} changes are made, then: {}", schema.actions.len(), error.message);
+                    let message = format!("{done} of {} changes are made, then: {}", drops.len(), error.message);
                     // The error is no longer one that can be tried again as if nothing had happened.
                     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
                     return Err(Error { code, message, hint: error.hint });
@@ -41,7 +76,7 @@ impl Execution<'_> {
                 result => result?,
             };
         }
-        Ok(Answer::Count(count))
+        Ok(())
     }
 
     /// Carries out one action; returns how many rows were written.

@@ -16,7 +16,7 @@ use crate::front::routine;
 use crate::front::scan::{Scanned, TextLimits, scan};
 use crate::front::seconds;
 use crate::front::secrets;
-use crate::front::statement::{SchemaAction, Statement};
+use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax};
@@ -66,7 +66,7 @@ fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
             let Scanned { text, tokens, params_count, .. } = scan(inner, limits)?;
             let plain = begins_transaction(&tokens).map(|behind| transaction(text, tokens, behind, true));
             let statement = match plain {
-                Some(Ok(statements)) => Statement::Transaction(statements),
+                Some(Ok(statement)) => statement,
                 _ => Statement::Do(Arc::new(routine::block(text)?)),
             };
             Ok(Parsed { statement, params_count, names_asker: false })
@@ -110,7 +110,7 @@ pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
     let Scanned { text, mut tokens, simple, params_count } = scanned;
     let names_asker = asker::take(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
-        Some(behind) => Statement::Transaction(transaction(text, tokens, behind, false)?),
+        Some(behind) => transaction(text, tokens, behind, false)?,
         None => parse_tokens(text, tokens, simple, false)?,
     };
     if names_asker && let Statement::Schema(schema) = &statement {
@@ -140,7 +140,16 @@ pub(super) fn parse_tokens(
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
     let mut source = Source { text, parser, replaces, overriding, is_stored };
-    let statement = source.statement()?;
+    let mut statement = source.statement()?;
+    while let Statement::Schema(schema) = &mut statement
+        && source.take_semicolons()
+    {
+        let at = source.here();
+        let Statement::Schema(next) = source.statement()? else {
+            return Err(syntax("a second statement begins: only schema changes can be sent together", text, at));
+        };
+        schema.append(next);
+    }
     source.end()?;
     Ok(statement)
 }
@@ -173,8 +182,9 @@ fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
     Some(1 + usize::from(noise))
 }
 
-/// The statements between BEGIN and COMMIT; in a block the first follows BEGIN at once.
-fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_block: bool) -> Result<Vec<Statement>> {
+/// The statements between BEGIN and COMMIT; in a block the first follows BEGIN at once. They change rows, or all of
+/// them change the schema.
+fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_block: bool) -> Result<Statement> {
     if in_block && let Some(next) = tokens.get(behind).map(|token| token.span) {
         tokens.insert(behind, TokenWithSpan::new(Token::SemiColon, next));
     }
@@ -188,6 +198,7 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_blo
         return Err(syntax("expected ; behind BEGIN", text, place(first.get(behind))));
     }
     let mut statements = Vec::new();
+    let mut schema: Option<SchemaStatement> = None;
     let mut is_over = false;
     for part in parts.filter(|part| !part.is_empty()) {
         if is_over {
@@ -205,20 +216,20 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_blo
             return Err(Error::new(Code::LimitExceeded, message));
         }
         match parse_tokens(text, part.to_vec(), false, false)? {
-            Statement::Explain { .. }
-            | Statement::Schema(_)
-            | Statement::Access(_)
-            | Statement::Call(_)
-            | Statement::Do(_)
-            | Statement::Transaction(_) => {
-                let what = "a transaction takes SELECT, INSERT, UPDATE and DELETE";
+            Statement::Schema(next) if statements.is_empty() => schema.get_or_insert_default().append(next),
+            rows @ (Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
+                if schema.is_none() =>
+            {
+                statements.push(rows)
+            }
+            _ => {
+                let what = "a transaction takes SELECT, INSERT, UPDATE and DELETE, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
             }
-            statement => statements.push(statement),
         }
     }
     if is_over {
-        return Ok(statements);
+        return Ok(schema.map_or(Statement::Transaction(statements), Statement::Schema));
     }
     let error = error_at(Code::Unsupported, "BEGIN without COMMIT in the same text is not supported", text, None);
     Err(error.with_hint("send BEGIN; statement; ...; COMMIT as one text"))
@@ -387,13 +398,17 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Consumes the semicolons behind a statement; returns whether another one follows them.
+    fn take_semicolons(&mut self) -> bool {
+        let has_ended = self.parser.consume_token(&Token::SemiColon);
+        while self.parser.consume_token(&Token::SemiColon) {}
+        has_ended && self.parser.peek_token_ref().token != Token::EOF
+    }
+
     /// Nothing may follow the statement but semicolons.
     fn end(&mut self) -> Result<()> {
-        while self.parser.consume_token(&Token::SemiColon) {
-            if !matches!(self.parser.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-                let what = "a second statement begins: send one statement a call";
-                return Err(syntax(what, self.text, self.here()));
-            }
+        if self.take_semicolons() {
+            return Err(syntax("a second statement begins: send one statement a call", self.text, self.here()));
         }
         match self.parser.peek_token_ref().token {
             Token::EOF => Ok(()),

@@ -8,7 +8,7 @@ use crate::syntax::fold;
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
 use model::program::{Comparison, STEPS_MAX, Step};
-use model::{Code, ColumnType, Error, Program, Result, Value};
+use model::{Code, ColumnType, Error, Program, Result, Table, Value};
 use sqlparser::ast::{
     self, BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
 };
@@ -25,6 +25,11 @@ pub(super) struct Scope<'a> {
     pub part: Part,
 }
 
+/// The columns of a table, as a scope has them.
+pub(super) fn columns_of(table: &Table) -> Vec<(String, usize, ColumnType)> {
+    table.visible().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect()
+}
+
 /// What an expression is a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
@@ -32,6 +37,8 @@ pub(super) enum Part {
     Condition,
     /// The default of a column, which reads no other columns.
     Default,
+    /// The new value of a column that changes its type, the same whenever it is computed.
+    Conversion,
     Procedure,
 }
 
@@ -69,13 +76,22 @@ pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, Class)>
     Ok((Program { text: expr.to_string(), steps: compiler.steps }, class))
 }
 
+/// Compiles an expression and its cast to a type.
+///
+/// Errors: as `condition`.
+pub(super) fn conversion(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -> Result<Program> {
+    let mut compiler = Compiler { scope, steps: Vec::new() };
+    compiler.cast(expr, ty)?;
+    Ok(Program { text: format!("{expr} as {ty}"), steps: compiler.steps })
+}
+
 struct Compiler<'a> {
     scope: Scope<'a>,
     steps: Vec<Step>,
 }
 
 /// The types of columns by what they are compared as.
-fn class_of(ty: ColumnType) -> Class {
+pub(super) fn class_of(ty: ColumnType) -> Class {
     use ColumnType as T;
     match ty {
         T::Boolean => Class::Boolean,
@@ -97,6 +113,16 @@ pub(super) fn goes_into(class: Class, ty: ColumnType) -> bool {
         || (class == Class::Timestamp && wanted == Class::Date)
         || (class == Class::Date && wanted == Class::Timestamp)
         || (class == Class::Text && wanted != Class::Number && wanted != Class::Boolean)
+}
+
+/// Whether `model::conversion` makes values of type `ty` from those of this kind.
+fn converts_to(class: Class, ty: ColumnType) -> bool {
+    match (class, class_of(ty)) {
+        (Class::Null | Class::Text, _) | (Class::Number, Class::Boolean) | (Class::Timestamp, Class::Time) => true,
+        (Class::Boolean, Class::Number) => ty.is_integer(),
+        (_, Class::Text) => class != Class::Bytes && ty != ColumnType::Json,
+        _ => goes_into(class, ty),
+    }
 }
 
 fn class_of_value(value: &Value) -> Class {
@@ -180,11 +206,7 @@ impl Compiler<'_> {
                 data_type,
                 format: None,
                 array: false,
-            } => {
-                let ty = column_type(data_type)?;
-                self.expr(inner, Some(ty))?;
-                self.push(Step::Cast(ty), class_of(ty))
-            }
+            } => self.cast(inner, column_type(data_type)?),
             Expr::Trim { expr, trim_where: None, trim_what: None, trim_characters: None } => {
                 self.of_class(expr, Class::Text)?;
                 self.push(Step::Trim, Class::Text)
@@ -192,6 +214,18 @@ impl Compiler<'_> {
             Expr::Function(function) => self.function(expr, function),
             other => Err(self.unsupported(other)),
         }
+    }
+
+    fn cast(&mut self, expr: &Expr, to: ColumnType) -> Result<Class> {
+        let class = self.expr(expr, Some(to))?;
+        if self.scope.part != Part::Conversion {
+            return self.push(Step::Cast(to), class_of(to));
+        }
+        if !converts_to(class, to) {
+            let message = format!("{expr} is {}, which can not be converted to {to}", name_of(class));
+            return Err(Error::new(Code::WrongType, message).with_hint("say how with USING"));
+        }
+        self.push(Step::Convert { from: self.type_of(expr), to }, class_of(to))
     }
 
     fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<Class> {
@@ -405,7 +439,7 @@ impl Compiler<'_> {
 
     fn unsupported(&self, expr: &Expr) -> Error {
         let place = match self.scope.part {
-            Part::Condition | Part::Default => "in a table's definition",
+            Part::Condition | Part::Default | Part::Conversion => "in a table's definition",
             Part::Procedure => "in a procedure that writes",
         };
         Error::new(Code::Unsupported, format!("\"{expr}\" is not supported {place}")).with_hint(
@@ -422,10 +456,11 @@ impl Compiler<'_> {
 
     /// Appends a step whose value is another one each time.
     fn changing(&mut self, step: Step, class: Class) -> Result<Class> {
-        if self.scope.part != Part::Condition {
+        if matches!(self.scope.part, Part::Default | Part::Procedure) {
             return self.push(step, class);
         }
-        let message = "a condition on rows must not depend on time or chance: it would hold today and fail tomorrow";
+        let message =
+            "a condition or conversion of rows must not depend on time or chance: it is computed more than once";
         Err(Error::new(Code::InvalidStatement, message))
     }
 }

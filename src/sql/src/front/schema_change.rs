@@ -1,10 +1,11 @@
 //! Schema statements carried out: names looked up, IF EXISTS and IF NOT EXISTS observed, the change proposed.
 
-use crate::cluster::{Cluster, Schema};
+use crate::cluster::Cluster;
+use crate::front::convert;
 use crate::front::ddl::check_name;
 use crate::front::ddl_column::default_of;
 use crate::front::names::Names;
-use crate::front::program::{Part, Scope, condition};
+use crate::front::program::{Part, Scope, columns_of, condition};
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
@@ -35,16 +36,6 @@ pub(super) async fn run(
     }
 }
 
-/// Whether a change that needs no view could be asked for now.
-///
-/// Errors: those of names.
-pub(super) fn check_names(action: &SchemaAction, text: &str, schema: &dyn Schema) -> Result<()> {
-    match change(action, None, Names { schema, text }) {
-        Err(error) if !forgiven(action).contains(&error.code) => Err(error),
-        _ => Ok(()),
-    }
-}
-
 /// The errors that the statement says are none.
 fn forgiven(action: &SchemaAction) -> &'static [Code] {
     use SchemaAction as A;
@@ -60,6 +51,9 @@ fn forgiven(action: &SchemaAction) -> &'static [Code] {
         A::RenameIndex { if_exists: true, .. } => &[Code::NoSuchIndex],
         A::DropIndex { if_exists: true, .. } => &[Code::NoSuchTable, Code::NoSuchIndex],
         A::AlterTable { if_exists, alteration, .. } => match (if_exists, &**alteration) {
+            (true, AlterDraft::AddColumn { if_not_exists: true, .. }) => &[Code::NoSuchTable, Code::AlreadyExists],
+            (true, AlterDraft::DropColumn { if_exists: true, .. }) => &[Code::NoSuchTable, Code::NoSuchColumn],
+            (true, AlterDraft::DropConstraint { if_exists: true, .. }) => &[Code::NoSuchTable, Code::NoSuchIndex],
             (_, AlterDraft::AddColumn { if_not_exists: true, .. }) => &[Code::AlreadyExists],
             (_, AlterDraft::DropColumn { if_exists: true, .. }) => &[Code::NoSuchColumn],
             (_, AlterDraft::DropConstraint { if_exists: true, .. }) => &[Code::NoSuchIndex],
@@ -149,8 +143,16 @@ fn alter(table: &Table, draft: &AlterDraft, names: Names<'_>) -> Result<SchemaCh
         AlterDraft::AddCheck { name, condition } => {
             Alteration::AddCheck { check: check(table, name.as_ref(), condition)? }
         }
+        AlterDraft::AddPrimaryKey { columns } => {
+            Alteration::AddPrimaryKey { columns: columns.iter().map(name_of).collect::<Result<_>>()? }
+        }
         AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
-        AlterDraft::SetType { column, ty } => Alteration::SetType { column: name_of(column)?, ty: *ty },
+        AlterDraft::SetType { column, ty, using } => {
+            let alterations = convert::alterations(table, names.column(table, column)?, *ty, using.as_ref())?;
+            let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
+            let changes = alterations.into_iter().map(change).collect();
+            return Ok(SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] });
+        }
         AlterDraft::SetComment { column, comment } => {
             Alteration::SetComment { column: column.as_ref().map(name_of).transpose()?, comment: comment.clone() }
         }
@@ -182,8 +184,7 @@ fn is_constraint(table: &Table, name: &str) -> bool {
 }
 
 fn check(table: &Table, name: Option<&Name>, expr: &Expr) -> Result<Check> {
-    let columns: Vec<_> =
-        table.visible().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect();
+    let columns = columns_of(table);
     let program =
         condition(expr, Scope { table: &table.name, columns: &columns, variables: &[], part: Part::Condition })?;
     let name = match name {

@@ -142,12 +142,23 @@ impl fmt::Debug for Password {
 }
 
 /// Schema changes and how long each may take.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SchemaStatement {
-    /// The changes: one, but for DROP of several things.
+    /// The changes of all statements of the text, which take effect together.
     pub actions: Vec<SchemaAction>,
     /// The timeout of `OPTION (TIMEOUT = s)`.
     pub timeout_ms: Option<u64>,
+    /// Whether the text is one DROP, of however many things.
+    pub is_one_drop: bool,
+}
+
+impl SchemaStatement {
+    /// Adds the next statement of the text. The longest timeout is that of all.
+    pub(super) fn append(&mut self, next: SchemaStatement) {
+        self.actions.extend(next.actions);
+        self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
+        self.is_one_drop = false;
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -249,8 +260,9 @@ pub enum AlterDraft {
     AddCheck { name: Option<Name>, condition: Expr },
     AddUnique { name: Option<Name>, columns: Vec<Name> },
     DropConstraint { name: Name, if_exists: bool },
+    AddPrimaryKey { columns: Vec<Name> },
     SetDurability { durability: Durability },
-    SetType { column: Name, ty: ColumnType },
+    SetType { column: Name, ty: ColumnType, using: Option<Expr> },
     SetComment { column: Option<Name>, comment: Option<String> },
 }
 

@@ -91,7 +91,7 @@ fn transactions_are_taken_apart() {
         ("BEGIN; COMMIT; SELECT 1", Code::Syntax),
         ("BEGIN; SELECT 1; ROLLBACK", Code::Syntax),
         ("BEGIN; BEGIN; COMMIT; COMMIT", Code::Unsupported),
-        ("START TRANSACTION; DROP TABLE t; COMMIT", Code::Unsupported),
+        ("START TRANSACTION; DROP TABLE t; SELECT 1; COMMIT", Code::Unsupported),
     ] {
         assert_eq!(refused(text).code, code, "{text}");
     }

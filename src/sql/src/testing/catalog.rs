@@ -27,6 +27,7 @@ impl Catalog {
         let id = "00000000-0000-0000-0000-000000000000".into();
         let bootstrap = Op::Bootstrap { cluster: "memory".into(), id, instance, tier, settings: BTreeMap::new() };
         catalog.apply(bootstrap).expect("a cluster begins");
+        catalog.apply(Op::RaiseFormat { format: model::Format::NEWEST }).expect("its format is raised");
         catalog
     }
 

@@ -6,12 +6,9 @@ use super::store::Store;
 use crate::cluster::{
     BucketRange, Cluster, Frames, Moment, OwnedRange, RowChange, Scan, ScanRequest, Schema, TupleBatch, move_row,
 };
-use ::catalog::PendingChange;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use model::{
-    AccessChange, Alteration, BucketId, Code, Error, ReplicasetName, Result, SchemaChange, Sequence, Table, Value,
-};
+use model::{AccessChange, BucketId, Code, Error, ReplicasetName, Result, SchemaChange, Sequence, Table, Value};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -139,29 +136,31 @@ impl Shared {
     fn change_schema(&self, change: SchemaChange) -> Result<()> {
         let mut catalog = lock(&self.catalog);
         let Some(pending) = catalog.prepare(&change)? else { return Ok(()) };
-        if let Err(error) = self.check_rows(&catalog, &pending) {
-            catalog.abort(&pending, &error)?;
-            let message = format!("the schema change was undone: {}", error.message);
-            return Err(Error::new(Code::SchemaAborted, message));
+        let (before, work) = (catalog.state.schema.clone(), catalog.state.schema.work());
+        let worked_on = |store: &Mutex<Store>| {
+            let mut next = lock(store).clone();
+            work.iter().try_for_each(|work| next.work_on(work)).map(|()| next)
+        };
+        let outcome = self.stores.iter().map(worked_on).collect::<Result<Vec<Store>>>();
+        let outcome = outcome.map(|all| self.stores.iter().zip(all).for_each(|(store, next)| *lock(store) = next));
+        match &outcome {
+            Ok(()) => catalog.commit(&pending)?,
+            Err(error) => catalog.abort(&pending, error)?,
         }
-        catalog.commit(&pending)?;
-        if matches!(change, SchemaChange::CreateTable { .. }) {
-            catalog.row_counts.insert(pending.table, 0);
+        let after = catalog.state.schema.clone();
+        for table in before.tables.values() {
+            if after.table_by_id(table.id).is_none() || after.truncated.get(&table.id) == Some(&pending.id) {
+                catalog.row_counts.remove(&table.id);
+                self.stores.iter().for_each(|store| lock(store).truncate(table.id));
+            }
         }
-        if matches!(change, SchemaChange::Truncate { .. } | SchemaChange::DropTable { .. }) {
-            catalog.row_counts.remove(&pending.table);
-            self.stores.iter().for_each(|store| lock(store).truncate(pending.table));
+        for table in after.tables.values() {
+            catalog.row_counts.entry(table.id).or_default();
+            self.stores.iter().for_each(|store| lock(store).add_columns(table));
         }
-        if let SchemaChange::AlterTable { alteration: Alteration::AddColumn { column }, .. } = &change {
-            let value = column.default.clone().unwrap_or(Value::Null);
-            self.stores.iter().for_each(|store| lock(store).add_column(pending.table, &value));
-        }
-        Ok(())
-    }
-
-    fn check_rows(&self, catalog: &Catalog, pending: &PendingChange) -> Result<()> {
-        let Some(table) = catalog.state.schema.table_by_id(pending.table) else { return Ok(()) };
-        self.stores.iter().try_for_each(|store| lock(store).check(table))
+        outcome.map_err(|error| {
+            Error::new(Code::SchemaAborted, format!("the schema change was undone: {}", error.message))
+        })
     }
 
     /// Applies all changes or none of those that a replicaset got.

@@ -1,10 +1,10 @@
 //! The schema of a cluster in memory, and a short way to write tables down in tests.
 
-use crate::cluster::{OwnedRange, Schema, SystemColumns};
+use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use ::catalog::{Shared, State};
 use model::{
-    Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, ReplicasetName, Routine, Sequence,
-    Table, TableId, TableState, TierName, Value, View,
+    Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, ReplicasetName, Result, Routine,
+    SchemaChange, Sequence, Table, TableId, TableState, TierName, Value, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,9 +67,14 @@ impl Schema for MemorySchema {
         self.state.system_table(schema, name).map(|table| table.columns)
     }
 
-    fn system_rows(&self, schema: &str, name: &str) -> Vec<Vec<Value>> {
+    fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
         let table = self.state.system_table(schema, name);
-        table.map_or_else(Vec::new, |table| table.rows(&self.state, &::catalog::access::Identity::admin()))
+        let rows = table.map_or_else(Vec::new, |table| table.rows(&self.state, &::catalog::access::Identity::admin()));
+        Box::pin(async { Ok(rows) })
+    }
+
+    fn after(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        Ok(Arc::new(Self { state: self.state.after(model::access::ADMIN, change)?, ..self.clone() }))
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {
@@ -112,6 +117,7 @@ impl TableBuilder {
             indexes: Vec::new(),
             state: TableState::Operable,
             checks: Vec::new(),
+            rewrites: Default::default(),
             durability: Durability::Replicated,
         };
         Self { table }

@@ -1,6 +1,7 @@
 //! The rows of one replicaset: real stored tuples, ordered by their keys.
 
 use crate::cluster::{Bound, ScanRequest, TupleBatch};
+use ::catalog::{RowWork, TableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::program::Surroundings;
 use model::{BucketId, Code, Error, Result, Table, TableId, Value};
@@ -95,17 +96,28 @@ impl Store {
         Ok(())
     }
 
-    /// Checks all rows of a table against its definition.
+    /// Does with the rows of a table what a master does for a pending change.
     ///
-    /// Errors: those of `Table::check_row`.
-    pub fn check(&self, table: &Table) -> Result<()> {
-        let rows = self.tables.get(&table.id).into_iter().flatten();
-        rows.map(|stored| &stored.row).try_for_each(|row| table.check_row(&Row(row)))
+    /// Errors: those of `insert`.
+    pub fn work_on(&mut self, work: &TableWork) -> Result<()> {
+        let table = &work.table;
+        self.add_columns(table);
+        if work.rows == RowWork::None && !work.adds_unique {
+            return Ok(());
+        }
+        for Stored { bucket, mut row, .. } in self.tables.remove(&table.id).unwrap_or_default() {
+            let derived = table.rewrites.derive(&Row(&row))?.derived;
+            derived.into_iter().for_each(|(position, value)| row[position] = value);
+            self.insert(table, bucket, row)?;
+        }
+        Ok(())
     }
 
-    /// Adds a column behind the others. The tuples stay as they are, as Tarantool's do.
-    pub fn add_column(&mut self, table: TableId, value: &Value) {
-        self.tables.get_mut(&table).into_iter().flatten().for_each(|stored| stored.row.push(value.clone()));
+    /// Gives rows the columns that came later. The tuples stay as they are, as Tarantool's do.
+    pub fn add_columns(&mut self, table: &Table) {
+        for Stored { row, .. } in self.tables.get_mut(&table.id).into_iter().flatten() {
+            row.extend(table.columns[row.len()..].iter().map(|column| column.added.clone().unwrap_or(Value::Null)));
+        }
     }
 
     /// Takes a row out by its primary key.

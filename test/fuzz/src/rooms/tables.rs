@@ -40,6 +40,7 @@ pub fn things() -> Table {
         indexes: vec![Index { id: 1, name: "by_price".into(), columns: vec![7, 15], unique: false }],
         state: TableState::Operable,
         checks: vec![],
+        rewrites: Default::default(),
         durability: Durability::Replicated,
     }
 }

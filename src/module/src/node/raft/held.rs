@@ -34,6 +34,8 @@ pub enum Kind {
     AllRows = 2,
     /// An array of further rows.
     MoreRows = 3,
+    /// A part of the definition that the next changes were committed under.
+    Definition = 4,
 }
 
 pub struct Note {
@@ -111,9 +113,12 @@ impl Held {
         self.0.borrow().iter().filter(|(_, waiting)| waiting.is_unreadable).map(|(table, _)| *table).collect()
     }
 
-    /// Keeps changes for a table, inside the caller's transaction.
-    pub fn add(&self, table: TableId, index: u64, changes: &[u8]) -> Result<()> {
-        self.write(table, (index, 0), Kind::Changes, changes)
+    /// Keeps changes for a table, inside the caller's transaction. What they come to depends on the table's encoded
+    /// `definition`, which may be another by the time that they are written; it is empty in older formats.
+    pub fn add(&self, table: TableId, index: u64, definition: &[u8], changes: &[u8]) -> Result<()> {
+        let notes = definition.chunks(PORTION_BYTES).map(|bytes| (Kind::Definition, bytes));
+        let notes = notes.chain([(Kind::Changes, changes)]);
+        (0..).zip(notes).try_for_each(|(part, (kind, bytes))| self.write(table, (index, part), kind, bytes))
     }
 
     /// Notes that the table is not here yet: it is not read before it is, and has all that is kept for it.
@@ -171,11 +176,12 @@ impl Held {
                 1 => Kind::Changes,
                 2 => Kind::AllRows,
                 3 => Kind::MoreRows,
+                4 => Kind::Definition,
                 _ => return Err(broken(key)),
             };
             bytes_len += bytes.len();
             notes.push(Note { place, kind, bytes: bytes.to_vec() });
-            Ok(bytes_len < PORTION_BYTES)
+            Ok(bytes_len < PORTION_BYTES || kind == Kind::Definition)
         })?;
         Ok(notes)
     }

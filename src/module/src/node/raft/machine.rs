@@ -9,21 +9,25 @@ use crate::local::format;
 use crate::node::raft::disk;
 use crate::node::raft::held::{Held, Kind};
 use crate::node::raft::snapshot::{self, Contents, RowsAt};
+use catalog::op::BATCHES;
 use catalog::{Change, Entry, InstanceState, Op, Outcome, Shared, State};
 use consensus::{Committed, Log, Membership, Payload, Persist, Position};
-use model::{Code, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
+use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use wire::message::{decode, encode};
 
 /// The rows of global tables, and the spaces that hold them. Nothing here yields.
 pub trait Rows {
     /// Whether the table has its space here, and the unique indexes that the state wants it to have, no more and no
     /// fewer: what a write comes to depends on them. Not while one is being made.
     fn is_in_place(&self, state: &State, table: TableId) -> Result<bool>;
+    /// Whether the table has its space here.
+    fn is_here(&self, table: TableId) -> bool;
     /// Applies the changes of one entry; returns what its proposer is to hear.
-    fn write(&self, state: &State, table: TableId, changes: &[u8]) -> Result<Vec<u8>>;
+    fn write(&self, table: Arc<Table>, changes: &[u8]) -> Result<Vec<u8>>;
     /// Deletes all rows, if the table is global and has its space here.
     fn clear(&self, state: &State, table: TableId) -> Result<()>;
     /// All rows of all global tables.
@@ -205,9 +209,17 @@ impl Machine {
         let notes = self.held.portion(table)?;
         let mut written = Vec::with_capacity(notes.len());
         let transaction = Transaction::begin()?;
+        let mut definition = Vec::new();
         for note in &notes {
             match note.kind {
-                Kind::Changes => written.push((note.place.0, self.write_rows(table, &note.bytes)?)),
+                Kind::Definition => definition.extend_from_slice(&note.bytes),
+                Kind::Changes => {
+                    let of_then = match &std::mem::take(&mut definition)[..] {
+                        [] => self.definition(table)?,
+                        bytes => Arc::new(decode(bytes)?),
+                    };
+                    written.push((note.place.0, self.write_rows(of_then, &note.bytes)?));
+                }
                 Kind::AllRows => {
                     self.rows.clear(&self.state, table)?;
                     self.rows.load(&self.state, table, &note.bytes)?;
@@ -224,11 +236,16 @@ impl Machine {
 
     /// Writes one entry's changes to a table. What they come to is the same on every instance, refusals too. Want of
     /// memory is not: it must not part them.
-    fn write_rows(&self, table: TableId, changes: &[u8]) -> Result<Result<Vec<u8>>> {
-        match self.rows.write(&self.state, table, changes) {
+    fn write_rows(&self, table: Arc<Table>, changes: &[u8]) -> Result<Result<Vec<u8>>> {
+        match self.rows.write(table, changes) {
             Err(error) if error.code == Code::Storage => Err(error),
             result => Ok(result),
         }
+    }
+
+    fn definition(&self, table: TableId) -> Result<Arc<Table>> {
+        let found = self.state.schema.table_by_id(table).map(Shared::arc);
+        found.ok_or_else(|| Error::internal("rows for a table that the catalog does not have"))
     }
 
     fn write_all(
@@ -305,11 +322,13 @@ impl Machine {
         if let (Outcome::Applied { changes: made, .. }, op) = (&outcome, decoded.op) {
             self.tell_audit(position.index, &op);
             if let Op::GlobalWrite { table, changes, .. } = op {
+                let definition = self.definition(table)?;
                 if self.held.has(table) || !self.rows.is_in_place(&self.state, table)? {
-                    self.held.add(table, position.index, &changes)?;
+                    let noted = if self.state.format >= BATCHES { encode(&*definition)? } else { Vec::new() };
+                    self.held.add(table, position.index, &noted, &changes)?;
                     applied.is_held = true;
                 } else {
-                    applied.rows = Some(self.write_rows(table, &changes)?);
+                    applied.rows = Some(self.write_rows(definition, &changes)?);
                 }
             }
             for change in made {
@@ -371,6 +390,7 @@ impl Machine {
     /// Whether this instance has all rows that the state says: no other instance is to begin with less.
     pub fn has_all_rows(&self) -> bool {
         self.held.is_empty()
+            && self.state.schema.tables.values().filter(is_filled).all(|table| self.rows.is_here(table.id))
     }
 
     /// What another instance needs to stand where this one does: the data for Raft's message, and the rows.

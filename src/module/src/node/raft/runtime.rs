@@ -336,6 +336,11 @@ impl Runtime {
         clock::now_s() - self.turned_s.get()
     }
 
+    /// Whether committed rows of a global table wait to be written here.
+    pub fn holds_rows_of(&self, table: TableId) -> bool {
+        self.held.has(table)
+    }
+
     /// The table that has waited longest for what is applied, and for how many seconds.
     pub fn oldest_held(&self) -> Option<(TableId, f64)> {
         self.held.oldest()

@@ -184,8 +184,9 @@ impl Resolver<'_> {
             return Err(self.no_such_table(name, schema));
         }
         if let Some(table) = self.schema.table(name) {
-            let visible = table.columns.iter().filter(|column| is_whole || !column.hidden);
-            return Ok((visible.map(|column| column.name.clone()).collect(), Some(table)));
+            let named: Vec<usize> =
+                if is_whole { (0..table.columns.len()).collect() } else { table.visible().collect() };
+            return Ok((named.iter().map(|at| table.columns[*at].name.clone()).collect(), Some(table)));
         }
         match self.schema.view(name) {
             Some(view) => Ok((view.columns.iter().map(|(_, name)| name.clone()).collect(), None)),

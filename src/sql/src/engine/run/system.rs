@@ -10,6 +10,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
+use futures::TryFutureExt;
 use futures::stream::iter;
 use model::Value;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ impl SystemRows {
         Self { arrow: Arc::new(ArrowSchema::new(fields)), schema, name: (name.0.to_owned(), name.1.to_owned()) }
     }
 
-    fn batch(&self) -> DfResult<RecordBatch> {
-        let rows = self.schema.system_rows(&self.name.0, &self.name.1);
+    async fn batch(self) -> DfResult<RecordBatch> {
+        let rows = self.schema.system_rows(&self.name.0, &self.name.1).await.map_err(wrap)?;
         if rows.is_empty() {
             return Ok(RecordBatch::new_empty(self.arrow.clone()));
         }
@@ -53,13 +54,10 @@ impl PartitionStream for SystemRows {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let rows_max = context.session_config().batch_size();
-        let batches: Vec<DfResult<RecordBatch>> = match self.batch() {
-            Ok(whole) => {
-                let starts = (0..whole.num_rows()).step_by(rows_max.max(1));
-                starts.map(|at| Ok(whole.slice(at, rows_max.min(whole.num_rows() - at)))).collect()
-            }
-            Err(error) => vec![Err(error)],
-        };
-        Box::pin(RecordBatchStreamAdapter::new(self.arrow.clone(), iter(batches)))
+        let slices = self.clone().batch().map_ok(move |whole| {
+            let starts = (0..whole.num_rows()).step_by(rows_max.max(1));
+            iter(starts.map(move |at| Ok(whole.slice(at, rows_max.min(whole.num_rows() - at)))))
+        });
+        Box::pin(RecordBatchStreamAdapter::new(self.arrow.clone(), slices.try_flatten_stream()))
     }
 }

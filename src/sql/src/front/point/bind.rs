@@ -133,7 +133,7 @@ impl PointPlan {
                     msgpack::write_array_len(&mut user, 3);
                     msgpack::write_str(&mut user, assignment.operator);
                     // Numbers count what users see: a column that was dropped keeps its place, and has none.
-                    let number = self.layout.visible.partition_point(|at| *at < assignment.column) + 1;
+                    let number = self.layout.visible.iter().take_while(|at| **at != assignment.column).count() + 1;
                     msgpack::write_uint(&mut user, number as u64);
                     user.extend_from_slice(value);
                 }

@@ -1,0 +1,181 @@
+//! Schema changes that take effect together or not at all.
+//!
+//! A batch is rehearsed on a copy of the state. What its tables are like afterwards says what masters have to build,
+//! and until they have, each table has an interim definition: the old one to users, with rows that fit the new one too.
+//! The commit makes the same changes again, for good, in one entry of the log.
+
+mod interim;
+#[cfg(test)]
+mod tests;
+
+use crate::schema::{PendingChange, Schema, SchemaId};
+use crate::shared::Shared;
+use crate::state::State;
+use crate::work::TableWork;
+use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Changes in one batch: all of them are applied in one turn of the tx thread.
+const CHANGES_MAX: usize = 1_000;
+
+/// What the catalog keeps of a pending batch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Staging {
+    by: RoleId,
+    /// The tables that have an interim definition, as they were.
+    before: BTreeMap<TableId, Shared<Table>>,
+    pub(crate) work: Vec<TableWork>,
+    /// Whether all of its changes concern the catalog alone.
+    pub(crate) is_instant: bool,
+}
+
+impl State {
+    /// The state as it would be after one change of a batch, for the next one to build on.
+    ///
+    /// Errors: what the change would be refused with.
+    pub fn after(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
+        let mut after = self.clone();
+        after.make(by, change, 0, self.version + 1)?;
+        Ok(after)
+    }
+
+    /// Takes one change through both of its phases.
+    fn make(&mut self, by: RoleId, change: &SchemaChange, id: SchemaId, version: u64) -> Result<PendingChange> {
+        self.authorise_schema(by, change)?;
+        let (change, table) = self.complete(change, version)?;
+        self.own_created(by, &change);
+        self.announce(&change, table, version);
+        let part = PendingChange { id, change, table, index: self.index, timeout_ms: 0, staging: None };
+        Ok(self.take_effect(part, version))
+    }
+
+    /// The state after all changes, and each of them with its ids.
+    fn rehearse(
+        &self,
+        by: RoleId,
+        batch: &SchemaChange,
+        id: SchemaId,
+        version: u64,
+    ) -> Result<(State, Vec<PendingChange>)> {
+        let mut after = self.clone();
+        let parts = batch.parts().iter().map(|change| after.make(by, change, id, version)).collect::<Result<_>>()?;
+        for table in after.schema.changed_at(version) {
+            if let Some(before) = self.schema.table_by_id(table.id) {
+                after.schema.make_mut().renumber_indexes(before, &table, version)?;
+            }
+        }
+        Ok((after, parts))
+    }
+
+    /// Checks a batch and finds its work.
+    ///
+    /// Errors: those of its changes; `SchemaChanged` when it was made for other definitions; `LimitExceeded`.
+    pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<Staging> {
+        self.schema.check_batch(batch)?;
+        let (after, parts) = self.rehearse(by, batch, 0, version)?;
+        let is_instant = batch.parts().iter().all(SchemaChange::is_instant);
+        let mut staging = Staging { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
+        for table in after.schema.changed_at(version) {
+            let Some(before) = self.schema.table_by_id(table.id) else {
+                staging.work.push(interim::of_new(&table, self.schema.tables.contains_key(&table.name)));
+                continue;
+            };
+            let truncates =
+                |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
+            staging.work.push(interim::between(before, &table, parts.iter().any(truncates)));
+            staging.before.insert(table.id, before.clone());
+        }
+        Ok(staging)
+    }
+
+    /// Makes all changes of the pending batch, or none; returns them with their ids.
+    pub(crate) fn commit_batch(
+        &mut self,
+        pending: &PendingChange,
+        staging: &Staging,
+        version: u64,
+    ) -> Result<Vec<PendingChange>> {
+        let mut unannounced = self.clone();
+        let before = staging.before.values().map(|table| (table.name.clone(), table.clone()));
+        unannounced.schema.make_mut().tables.extend(before);
+        let (mut after, parts) = unannounced.rehearse(staging.by, &pending.change, pending.id, version)?;
+        for changed in after.schema.changed_at(version) {
+            let before = staging.before.get(&changed.id);
+            let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
+            let has_new_key = before.is_some_and(|old| old.primary_key != changed.primary_key);
+            if has_new_key {
+                // It has no rows. So it is not served before a master has changed its space.
+                after.schema.make_mut().truncated.insert(changed.id, pending.id);
+            }
+            after.schema.make_mut().edit(&changed.name, version, |table| {
+                table.rewrites.derived.clear();
+                if has_grown || has_new_key {
+                    table.rewrites.version_min = version;
+                }
+            });
+        }
+        *self = after;
+        Ok(parts)
+    }
+}
+
+impl Schema {
+    fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
+        let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
+        if !(1..=CHANGES_MAX).contains(&changes.len()) {
+            let message = format!("1 to {CHANGES_MAX} schema changes take effect together, not {}", changes.len());
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
+        }
+        match based_on.iter().find(|(name, version)| self.tables.get(name).is_none_or(|now| now.version != *version)) {
+            Some((name, _)) => Err(Error::new(Code::SchemaChanged, format!("table \"{name}\" was changed meanwhile"))),
+            None => Ok(()),
+        }
+    }
+
+    fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
+        self.tables.values().filter(|table| table.version == version).cloned().collect()
+    }
+
+    /// Gives other ids to indexes whose keys have changed: the old ones serve while the new ones are built.
+    fn renumber_indexes(&mut self, before: &Table, after: &Table, version: u64) -> Result<()> {
+        let mut both = Table { indexes: [&before.indexes[..], &after.indexes].concat(), ..after.clone() };
+        for (at, index) in after.indexes.iter().enumerate() {
+            let old = before.indexes.iter().find(|old| old.id == index.id);
+            if old.is_some_and(|old| (&old.columns, old.unique) != (&index.columns, index.unique)) {
+                let id = self.next_index_id(&both)?;
+                both.indexes[before.indexes.len() + at].id = id;
+                self.index_id_last.insert(after.id, id);
+                self.edit(&after.name, version, |table| table.indexes[at].id = id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the interim definitions in force, without the indexes that are yet to be built.
+    pub(crate) fn announce_batch(&mut self, staging: &Staging) {
+        for TableWork { table, .. } in &staging.work {
+            if let Some(before) = staging.before.get(&table.id) {
+                let announced = Table { indexes: before.indexes.clone(), ..table.clone() };
+                self.tables.insert(before.name.clone(), Shared::new(announced));
+            }
+        }
+    }
+
+    /// New columns stay, as dropped ones: rows have them. Ids are not given out again: masters take down what has them.
+    pub(crate) fn abort_batch(&mut self, staging: &Staging, version: u64) {
+        for TableWork { table: built, .. } in &staging.work {
+            self.table_id_last = self.table_id_last.max(built.id);
+            let Some(before) = staging.before.get(&built.id) else { continue };
+            let last = self.index_id_last.entry(built.id).or_default();
+            let added = built.indexes.iter().skip(before.indexes.len()).map(|index| index.id);
+            // Ids go round: the last one is the farthest from where they began.
+            *last = added.max_by_key(|id| (*id <= *last, *id)).unwrap_or(*last);
+            self.edit(&before.name, version, |table| {
+                table.checks.clone_from(&before.checks);
+                table.durability = before.durability;
+                table.rewrites.derived.clear();
+            });
+        }
+    }
+}

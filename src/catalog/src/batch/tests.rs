@@ -1,0 +1,86 @@
+//! A batch against its changes made one by one.
+
+use crate::access::Identity;
+use crate::tests::{bootstrap, schema_change, table};
+use crate::{Entry, Op, State, system};
+use model::access::ADMIN;
+use model::{Code, Result, SchemaChange, Value};
+use proptest::prelude::*;
+
+fn apply(state: &mut State, op: Op) -> Result<u64> {
+    state.apply(state.index + 1, &Entry::new(op)).into_result()
+}
+
+fn prepare(state: &mut State, change: SchemaChange) -> Result<u64> {
+    apply(state, Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN })
+}
+
+fn make(state: &mut State, change: SchemaChange) -> Result<()> {
+    prepare(state, change)?;
+    if let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) {
+        apply(state, Op::SchemaCommit { id }).unwrap();
+    }
+    Ok(())
+}
+
+fn with_tables() -> State {
+    let mut state = State::default();
+    apply(&mut state, bootstrap(1)).unwrap();
+    for (name, is_global) in [("t0", false), ("t1", true)] {
+        make(&mut state, SchemaChange::CreateTable { table: table(name, is_global) }).unwrap();
+    }
+    state
+}
+
+/// What users see of the schema, in the tables whose names pass.
+fn seen(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
+    let tables = system::all().filter(|table| table.schema == system::INFORMATION_SCHEMA && passes(table.name));
+    tables.map(|table| table.rows(state, &Identity::admin())).collect()
+}
+
+proptest! {
+    #[test]
+    fn a_batch_is_all_of_its_changes_or_none(bytes in proptest::collection::vec(any::<[u8; 3]>(), 40)) {
+        // Half of the changes alter a table.
+        let change = |[a, b, c]: &[u8; 3]| schema_change(format!("t{}", a % 3), if *a > 127 { 15 } else { *b }, *c);
+        let mut before = with_tables();
+        bytes[..20].iter().for_each(|bytes| _ = make(&mut before, change(bytes)));
+        let mut singly = before.clone();
+        let mut changes: Vec<_> =
+            bytes[20..].iter().map(change).filter(|change| make(&mut singly, change.clone()).is_ok()).collect();
+        changes.push(SchemaChange::CreateTable { table: table("last", false) });
+        make(&mut singly, changes[changes.len() - 1].clone()).unwrap();
+
+        let mut pending = before.clone();
+        prepare(&mut pending, SchemaChange::Batch { changes, based_on: vec![] }).unwrap();
+        let is_no_constraint = |name: &str| !name.ends_with("constraints");
+        prop_assert_eq!(seen(&pending, is_no_constraint), seen(&before, is_no_constraint));
+
+        let id = pending.schema.pending.as_ref().unwrap().id;
+        let (mut committed, mut aborted) = (pending.clone(), pending.clone());
+        apply(&mut committed, Op::SchemaCommit { id }).unwrap();
+        apply(&mut aborted, Op::SchemaAbort { id, reason: "late".into() }).unwrap();
+        prop_assert_eq!(seen(&committed, |_| true), seen(&singly, |_| true));
+        prop_assert_eq!(seen(&aborted, |_| true), seen(&before, |_| true));
+
+        // Nothing is left to build after the commit.
+        let work = pending.schema.work();
+        for table in committed.schema.tables.values() {
+            let built = work.iter().map(|work| &work.table).find(|built| built.id == table.id);
+            let built = built.unwrap_or_else(|| before.schema.table_by_id(table.id).unwrap());
+            prop_assert_eq!(built.columns.len(), table.columns.len());
+            for index in &table.indexes {
+                prop_assert!(built.indexes.iter().any(|one| (one.id, &one.columns) == (index.id, &index.columns)));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_batch_made_for_another_definition_is_refused() {
+    let mut state = with_tables();
+    let based_on = vec![("t0".into(), state.schema.tables["t0"].version)];
+    make(&mut state, schema_change("t0".into(), 15, 0)).unwrap();
+    let batch = SchemaChange::Batch { changes: vec![schema_change("t0".into(), 3, 0)], based_on };
+    assert_eq!(prepare(&mut state, batch).unwrap_err().code, Code::SchemaChanged);
+}

@@ -1,0 +1,87 @@
+//! What the pending schema change asks of every master before it can be committed.
+
+use crate::op::BATCHES;
+use crate::schema::Schema;
+use crate::state::State;
+use model::{Alteration, Index, SchemaChange, Table, TableId};
+use serde::{Deserialize, Serialize};
+
+/// What is to be done with the rows that are there, the least first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RowWork {
+    None,
+    /// They have to meet the conditions, to which writes are held already.
+    Check,
+    /// They get the columns that they lack, and are checked.
+    Backfill,
+}
+
+/// The work on one table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TableWork {
+    /// What its space has to be like, with all indexes.
+    pub table: Table,
+    pub rows: RowWork,
+    /// Whether a unique index is built on rows that are there.
+    pub adds_unique: bool,
+}
+
+impl TableWork {
+    pub(crate) fn new(table: Table) -> Self {
+        Self { table, rows: RowWork::None, adds_unique: false }
+    }
+
+    pub(crate) fn add_index(&mut self, index: Index) {
+        // Tarantool would index the absence of a column that has a value for us.
+        let mut fills = index.columns.iter().filter_map(|at| self.table.columns.get(*at)?.added.as_ref());
+        if fills.any(|value| !value.is_null()) {
+            self.rows = RowWork::Backfill;
+        }
+        self.adds_unique |= index.unique;
+        self.table.indexes.push(index);
+    }
+}
+
+impl Schema {
+    /// The work of the pending change; none for one that only takes away.
+    pub fn work(&self) -> Vec<TableWork> {
+        let Some(pending) = &self.pending else { return Vec::new() };
+        if let Some(staging) = &pending.staging {
+            return staging.work.clone();
+        }
+        let Some(table) = self.table_by_id(pending.table) else { return Vec::new() };
+        let mut work = TableWork::new(Table::clone(table));
+        match &pending.change {
+            SchemaChange::CreateTable { .. } => {}
+            SchemaChange::CreateIndex { index, .. } => work.add_index(index.clone()),
+            SchemaChange::AlterTable { alteration: Alteration::AddCheck { .. }, .. } => work.rows = RowWork::Check,
+            SchemaChange::AlterTable { alteration, .. } => {
+                // `complete_alteration` has tried it before.
+                let _ = alteration.apply(&mut work.table);
+                if matches!(alteration, Alteration::SetNotNull { .. }) {
+                    work.rows = RowWork::Check;
+                }
+            }
+            _ => return Vec::new(),
+        }
+        vec![work]
+    }
+
+    /// Whether a unique index is being built on the table's rows.
+    pub fn gets_unique_index(&self, table: TableId) -> bool {
+        self.pending.as_ref().is_some_and(|pending| match (&pending.staging, &pending.change) {
+            (Some(staging), _) => staging.work.iter().any(|work| work.table.id == table && work.adds_unique),
+            (None, SchemaChange::CreateIndex { index, .. }) => index.unique && pending.table == table,
+            _ => false,
+        })
+    }
+}
+
+impl State {
+    /// Whether buckets have to stay where they are: a row that moves while masters go through a table could be seen by
+    /// none of them.
+    pub fn holds_moves_back(&self) -> bool {
+        let reads_buckets = |work: &TableWork| work.rows != RowWork::None && !work.table.is_global();
+        self.format >= BATCHES && self.schema.work().iter().any(reads_buckets)
+    }
+}

@@ -1,0 +1,63 @@
+//! What a pending schema change needs before it can be committed. A master does it; a replica waits to see it.
+
+use super::{reconciler, rows};
+use crate::host::{Deadline, failpoint, space};
+use crate::node::Node;
+use crate::replication::acks;
+use crate::storage::{self, spaces};
+use catalog::{PendingChange, RowWork, TableWork};
+use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableState};
+
+/// Returns when this instance has its part of the change.
+///
+/// Errors: what rows and Tarantool say, such as `DuplicateKey` under a new unique index; retryable ones are worth asking
+/// again.
+pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
+    let all = node.state().schema.work();
+    if all.is_empty() {
+        return Ok(());
+    }
+    if node.master_term().is_none() {
+        return all.iter().try_for_each(|work| {
+            let has_come = || spaces::is_as_defined(&work.table).map(|is_there| is_there.then_some(())).transpose();
+            node.storage_changed.wait_until(deadline, "the master's schema change", has_come)?
+        });
+    }
+    node.storage_changed.wait_until(deadline, "this master to take over", || (!space::is_read_only()).then_some(()))?;
+    reconciler::follow(node)?;
+    if all.iter().any(|work| work.adds_unique && work.table.is_global()) {
+        reconciler::await_members(node, pending.index, deadline)?;
+    }
+    node.schema_work.run(deadline, || {
+        // The leader asks again while long work goes on.
+        if node.facts.schema.borrow().as_ref() == Some(&(pending.id, None)) {
+            return Ok(());
+        }
+        all.iter().try_for_each(|work| build_table(node, pending, work))?;
+        // Whoever takes over has the rows as the commit wants them.
+        if all.iter().any(|work| work.rows == RowWork::Backfill) || pending.change.parts().iter().any(makes_durable) {
+            acks::await_in_sync().map_err(|error| Error { code: Code::NotReady, ..error })?;
+        }
+        Ok(())
+    })
+}
+
+/// Rows come first: to a replica the space's new format says that they are done.
+fn build_table(node: &Node, pending: &PendingChange, work: &TableWork) -> Result<()> {
+    rows::check_pending(node, pending.id)?;
+    let (state, table) = (node.state(), &work.table);
+    if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
+        return Err(storage::lost(&table.name));
+    }
+    rows::prepare(node, pending.id, work)?;
+    if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
+        spaces::align(table)?;
+    }
+    failpoint::reach("schema.rows_prepared");
+    spaces::make(table)
+}
+
+fn makes_durable(change: &SchemaChange) -> bool {
+    let durable = Alteration::SetDurability { durability: Durability::Replicated };
+    matches!(change, SchemaChange::AlterTable { alteration, .. } if *alteration == durable)
+}

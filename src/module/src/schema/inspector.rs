@@ -1,0 +1,171 @@
+//! Compares what is really in Tarantool with the catalog whenever either has changed: spaces, formats, indexes, log-ins
+//! and their grants. `picodata.status()` shows what was found, and a master mends what holds no rows.
+
+use super::reconciler::{self, SLICE_TABLES};
+use crate::access::logins;
+use crate::host::{Due, fiber, space};
+use crate::node::{self, Inspection, Node};
+use crate::router;
+use crate::storage::{self, spaces};
+use catalog::State;
+use model::{Result, Table, TableState};
+use std::cell::Cell;
+use std::ffi::c_int;
+use tlua::ffi::lua_State;
+use xxhash_rust::xxh3::Xxh3;
+
+/// Changes come in bursts, which are inspected once.
+const GATHER_S: f64 = 0.1;
+/// How soon differences are looked at again: at first, and when they stay.
+const AGAIN_FIRST_MS: u64 = 300;
+const AGAIN_MAX_MS: u64 = 30_000;
+/// Differences that are told: they travel with every report.
+const TOLD_MAX: usize = 10;
+
+thread_local! {
+    static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
+    /// The version of the catalog that an inspection was last asked for.
+    static ASKED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Starts the fiber that inspects.
+pub fn start(node: &'static Node) -> Result<()> {
+    let due: &'static Due = Box::leak(Box::new(Due::new()?));
+    DUE.set(Some(due));
+    fiber::spawn("pico_inspector", move || {
+        let (mut last, mut pause_ms) = (None, AGAIN_FIRST_MS);
+        while !fiber::is_cancelled() {
+            due.wait();
+            fiber::sleep(GATHER_S);
+            let outcome = round(node, &mut last).inspect_err(|error| log::warn!("schema: not mended: {error}"));
+            if outcome == Ok(true) {
+                pause_ms = AGAIN_FIRST_MS;
+            } else {
+                due.retry_after_ms(pause_ms);
+                pause_ms = (pause_ms * 2).min(AGAIN_MAX_MS);
+            }
+        }
+    })
+    .map(drop)
+}
+
+/// The catalog changed.
+pub fn on_change(state: &State) {
+    if ASKED.replace(version(state)) != version(state) {
+        wake();
+    }
+}
+
+/// What Tarantool calls from its triggers on the spaces of its own schema.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn schema_changed(_: *mut lua_State) -> c_int {
+    if let Ok(node) = node::get() {
+        node.storage_changed.notify_all();
+        node.raft.storage_changed();
+        wake();
+    }
+    0
+}
+
+fn wake() {
+    DUE.get().inspect(|due| due.wake());
+}
+
+fn version(state: &State) -> u64 {
+    state.schema.version.max(state.access.logins_version)
+}
+
+/// Inspects, tells and mends. Returns whether there is nothing to do until something changes.
+fn round(node: &Node, last: &mut Option<Inspection>) -> Result<bool> {
+    let state = node.state();
+    let mut findings = Findings::of(node, &state)?;
+    if state.schema.pending.is_some() || version(&node.state()) != version(&state) {
+        return Ok(true);
+    }
+    let can_mend = findings.differs.len() > findings.lost;
+    findings.differs.truncate(TOLD_MAX);
+    let found = Inspection {
+        version: version(&state),
+        digest: findings.digest.digest(),
+        differs: findings.differs,
+        users_by_hand: logins::made_by_hand()?,
+    };
+    // What differs once may be on its way here.
+    let is_certain = last.replace(found.clone()).as_ref() == Some(&found) || !can_mend;
+    if !is_certain {
+        return Ok(false);
+    }
+    if node.facts.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
+        found.differs.iter().for_each(|what| log::warn!("schema: {what}"));
+    }
+    if can_mend && node.master_term().is_some() && !space::is_read_only() {
+        log::info!("schema: mending what differs from the catalog");
+        reconciler::mend(node).and(logins::mend(node))?;
+    }
+    Ok(!can_mend)
+}
+
+#[derive(Default)]
+struct Findings {
+    digest: Xxh3,
+    differs: Vec<String>,
+    /// How many of the differences are lost tables.
+    lost: usize,
+}
+
+impl Findings {
+    fn of(node: &Node, state: &State) -> Result<Self> {
+        let mut findings = Self::default();
+        let tables = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
+        for (done, table) in (1..).zip(tables) {
+            if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
+                findings.lost += 1;
+                findings.differs.push(format!("table {} has lost its space, with its rows", table.name));
+                if storage::get()?.note_lost(table.id) {
+                    router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
+                }
+            } else {
+                findings.add_table(table)?;
+            }
+            if done % SLICE_TABLES == 0 {
+                fiber::sleep_zero();
+            }
+        }
+        // A body is compiled when it is called, and kept under this version.
+        for routine in state.schema.routines.values() {
+            findings.digest.update(routine.name.as_bytes());
+            findings.digest.update(&routine.version.to_be_bytes());
+        }
+        let (present, differs) = logins::inspect(state)?;
+        findings.digest.update(present.as_bytes());
+        findings.differs.extend(differs);
+        Ok(findings)
+    }
+
+    fn add_table(&mut self, table: &Table) -> Result<()> {
+        let name = &table.name;
+        let Some(space) = spaces::find_space(table.id)? else {
+            self.differs.push(format!("table {name} is missing"));
+            return Ok(());
+        };
+        self.digest.update(&space);
+        if space != spaces::space_row(table) {
+            self.differs.push(format!("the space of {name} has another name or format"));
+        }
+        let mut defined = spaces::defined_index_rows(table);
+        for (id, row) in spaces::index_rows(table.id)? {
+            self.digest.update(&row);
+            match defined.remove(&id) {
+                Some(wanted) if wanted == row => {}
+                Some(wanted) => self.differs.push(format!("index {} of {name} differs", spaces::name_of(&wanted)?)),
+                None => self.differs.push(format!("index {} of {name} is not in the catalog", spaces::name_of(&row)?)),
+            }
+        }
+        for wanted in defined.values() {
+            self.differs.push(format!("index {} of {name} is missing", spaces::name_of(wanted)?));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! Taking writes back while an index is built.
+//!
+//! Tarantool 2.6 tells a memtx index that is being built of every write, and not of rollbacks: it would keep tuples that
+//! are freed. So meanwhile writes are undone by other writes, which are committed with them.
+
+use super::spaces;
+use crate::host::{Space, Tuple, guard, lua};
+use model::{Result, TableId};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::ffi::c_int;
+use tlua::ffi::lua_State;
+
+thread_local! {
+    /// Indexes that have got their rows in Tarantool's catalogue, and were not seen to be finished.
+    static BEGUN: RefCell<BTreeSet<(TableId, u32)>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+/// `core.index_begins(space, index)`, called by Tarantool's trigger before a memtx index is built.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
+    // SAFETY: the state is the one that Tarantool passed in.
+    let [space, index] = [1, 2].map(|at| unsafe { lua::uint_arg(l, at) }.and_then(|id| u32::try_from(id).ok()));
+    let _ = guard::contain(|| {
+        BEGUN.with_borrow_mut(|begun| begun.extend(space.zip(index)));
+        Ok(())
+    });
+    0
+}
+
+/// Whether an index is being built. Not within a transaction on vinyl: it reads memtx.
+pub fn is_needed() -> bool {
+    let is_unfinished =
+        |&(of, index): &(TableId, u32)| spaces::has_index(of, index) == Ok(true) && Space(of).len(index).is_err();
+    BEGUN.with_borrow_mut(|begun| {
+        begun.retain(is_unfinished);
+        !begun.is_empty()
+    })
+}
+
+/// A row as it was before a write.
+pub struct Before {
+    space: Space,
+    key: Vec<u8>,
+    row: Option<Tuple>,
+}
+
+impl Before {
+    /// Errors: what Tarantool says.
+    pub fn read(space: Space, key: Vec<u8>) -> Result<Self> {
+        Ok(Self { row: space.get(0, &key)?, space, key })
+    }
+
+    /// Errors: what Tarantool says.
+    pub fn restore(self) -> Result<()> {
+        match self.row {
+            Some(row) => self.space.replace(&row.to_vec()).map(drop),
+            None => self.space.delete(0, &self.key).map(drop),
+        }
+    }
+}

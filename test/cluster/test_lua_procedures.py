@@ -1,5 +1,6 @@
 """Procedures in Lua, and `picodata.atomic`."""
 
+import concurrent.futures
 import threading
 import time
 
@@ -156,13 +157,11 @@ def test_its_time_can_be_over(bank):
 def test_many_that_wait_do_not_keep_others_from_working(bank):
     procedure(bank, "picodata.sql('SELECT count(*) FROM accounts') require('fiber').sleep(0.3) return 1")
 
-    def call():
-        assert sql(bank[0].connect(), "CALL t()") == [["1"]]
-
-    threads = [threading.Thread(target=call) for _ in range(600)]
-    [thread.start() for thread in threads]
-    bank[0].sql("INSERT INTO accounts SELECT bank, 99, 0 FROM accounts WHERE id = 10")
-    [thread.join() for thread in threads]
+    connections = [bank[0].connect(timeout_s=120) for _ in range(600)]
+    with concurrent.futures.ThreadPoolExecutor(len(connections)) as pool:
+        calls = [pool.submit(sql, connection, "CALL t()") for connection in connections]
+        bank[0].sql("INSERT INTO accounts SELECT bank, 99, 0 FROM accounts WHERE id = 10")
+        assert all(call.result() == [["1"]] for call in calls)
     assert bank[0].sql("DELETE FROM accounts WHERE id = 99") == 8
 
 

@@ -2,18 +2,19 @@
 
 import itertools
 import re
-import threading
 import time
 
 import network
 import pytest
 import tarantool
 from harness import ROOT, wait_until
+from workers import Worker
 
 ACCESS_DENIED = 20003
 # Tarantool's own, for connections of a user that is gone.
 NO_SUCH_USER = 45
 PASSWORD = "a good password"
+REVOCATIONS = 1_000
 
 
 def login(instance, user, password=PASSWORD):
@@ -287,32 +288,36 @@ def test_no_success_begins_after_a_revocation(workshop):
         hosts = {instance: host for host, instance in enumerate(cluster)}
         other = next(instance for instance in cluster if instance not in (leader, lone))
         key = other.eval("return box.space.t:select({}, {limit = 1})[1][2]")[0]
-        stop, successes, refusals = threading.Event(), [], []
+        # When the last call began that succeeded, and that was refused, on each instance.
+        successes, refusals = dict.fromkeys(cluster, 0), dict.fromkeys(cluster, 0)
 
-        def read():
-            connection = lone.connect("app", PASSWORD)
-            while not stop.is_set():
+        def reading(instance):
+            connection = instance.connect("app", PASSWORD)
+
+            def read(_):
                 began = time.monotonic()
                 try:
                     connection.call("picodata.crud.get", ("t", key))
-                    successes.append(began)
+                    successes[instance] = began
                 except tarantool.error.DatabaseError:
-                    refusals.append(began)
+                    refusals[instance] = began
 
-        reader = threading.Thread(target=read)
-        reader.start()
-        for number in range(20):
+            return Worker(read)
+
+        readers = [reading(instance) for instance in cluster]
+        for reader in readers:
+            reader.start()
+        for number in range(REVOCATIONS):
             if number == 10:
-                net.cut(hosts[lone], hosts[leader])
-                net.cut(hosts[leader], hosts[lone])
-            count = len(successes)
+                net.part([hosts[lone]], [hosts[leader]])
             leader.sql("GRANT SELECT ON t TO app")
-            wait_until(lambda seen=count: len(successes) > seen, "a success")
+            granted = time.monotonic()
+            wait_until(lambda since=granted: min(successes.values()) > since, "successes")
             leader.sql("REVOKE SELECT ON t FROM app")
             revoked = time.monotonic()
-            wait_until(lambda since=revoked: sum(began > since for began in refusals) > 10, "refusals")
-            assert not [began for began in successes if began > revoked], number
-        stop.set()
-        reader.join()
+            wait_until(lambda since=revoked: min(refusals.values()) > since, "refusals")
+            assert max(successes.values()) < revoked, number
+        for reader in readers:
+            reader.finish()
     finally:
         net.close()

@@ -1,0 +1,154 @@
+"""Every statement, and every function that goes by what it names, asked by everybody on every instance."""
+
+import itertools
+
+import pytest
+import tarantool
+from harness import connect
+from test_users import ACCESS_DENIED, PASSWORD, functions
+
+# Tarantool's own refusal, which `guest` gets.
+NO_ACCESS = 42
+ROW, OBJECT, ADDS = [1, 1], {"id": 1, "v": 1}, [["+", "v", 1]]
+READ, INSERT, UPDATE, DELETE, TRUNCATE = (
+    f"{right} ON t" for right in ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"]
+)
+CREATE, EXECUTE = "CREATE ON SCHEMA public", "EXECUTE ON PROCEDURE p"
+# A function, its arguments, and the rights that it takes together. What makes things meets a name that is taken.
+GRANTABLE = [
+    *[(f"crud.{name}", ("t",), [READ]) for name in ("select", "count", "min", "max", "len")],
+    *[
+        call
+        for verb, rights in [("insert", [INSERT]), ("replace", [INSERT, UPDATE]), ("upsert", [INSERT, UPDATE])]
+        for form, row in [("", ROW), ("_object", OBJECT)]
+        for call in [
+            (f"crud.{verb}{form}", ("t", row, ADDS) if verb == "upsert" else ("t", row), rights),
+            (f"crud.{verb}{form}_many", ("t", [[row, ADDS] if verb == "upsert" else row]), rights),
+        ]
+    ],
+    ("crud.get", ("t", 1), [READ]),
+    ("crud.update", ("t", 1, ADDS), [UPDATE, READ]),
+    ("crud.delete", ("t", 1), [DELETE, READ]),
+    ("crud.truncate", ("t",), [TRUNCATE]),
+    ("call", ("t", 1, "read", "p"), [EXECUTE]),
+    *[
+        ("sql", (text,), rights)
+        for text, rights in {
+            "SELECT * FROM t WHERE id = 1": [READ],
+            "SELECT count(*) FROM t": [READ],
+            "EXPLAIN SELECT * FROM t": [READ],
+            "SELECT * FROM w": ["SELECT ON w"],
+            "SELECT nextval('s')": ["USAGE ON SEQUENCE s"],
+            "SELECT f()": ["EXECUTE ON FUNCTION f"],
+            "INSERT INTO t VALUES (1, 1)": [INSERT],
+            "INSERT INTO t VALUES (1, 1) RETURNING v": [INSERT, READ],
+            "INSERT INTO t VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET v = t.v + 1": [INSERT, UPDATE, READ],
+            "UPDATE t SET v = 1": [UPDATE],
+            "UPDATE t SET v = 1 WHERE id = 1": [UPDATE, READ],
+            "DELETE FROM t": [DELETE],
+            "DELETE FROM t WHERE v > 0": [DELETE, READ],
+            "BEGIN; DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, 1); COMMIT": [DELETE, READ, INSERT],
+            "DO $$ BEGIN PERFORM 1 FROM t; END $$": [READ],
+            "TRUNCATE t": [TRUNCATE],
+            "CALL p()": [EXECUTE],
+            "CREATE TABLE s (id INT PRIMARY KEY)": [CREATE],
+            "CREATE VIEW s AS SELECT 1 AS n": [CREATE],
+            "CREATE SEQUENCE s": [CREATE],
+            "CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1'": [CREATE],
+        }.items()
+    ],
+    ("create_table", ({"name": "s", "columns": [["id", "int"]], "primary_key": ["id"]},), [CREATE]),
+]
+OWNERS = [
+    ("create_index", ("t", {"name": "more", "columns": ["v"]})),
+    ("drop_table", ("t",)),
+    *[
+        ("sql", (text,))
+        for text in [
+            "ALTER TABLE t ADD c INT",
+            "ALTER TABLE t ADD c INT, ADD d INT",
+            "ALTER TABLE t ALTER v TYPE BIGINT",
+            "ALTER TABLE t OWNER TO CURRENT_USER",
+            "ALTER INDEX i RENAME TO j",
+            "ALTER PROCEDURE p RENAME TO f",
+            "COMMENT ON TABLE t IS 'x'",
+            "CREATE INDEX j ON t (v)",
+            "CREATE OR REPLACE VIEW w AS SELECT 1 AS id",
+            "CREATE OR REPLACE PROCEDURE p() LANGUAGE sql AS 'SELECT 2'",
+            "GRANT SELECT ON t TO pg_monitor",
+            *(f"DROP {what}" for what in ("TABLE t CASCADE", "INDEX i", "VIEW w", "SEQUENCE s", "FUNCTION f")),
+        ]
+    ],
+]
+ADMINS = ["CREATE USER u", "ALTER ROLE team LOGIN", "DROP ROLE team", "GRANT team TO stranger", "DROP OWNED BY admin"]
+OBJECTS = """DROP VIEW IF EXISTS w; DROP TABLE IF EXISTS t; DROP SEQUENCE IF EXISTS s; DROP ROUTINE IF EXISTS p, f;
+    CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE INDEX i ON t (v); CREATE VIEW w AS SELECT id FROM t;
+    CREATE SEQUENCE s; CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1';
+    CREATE FUNCTION f() RETURNS INT LANGUAGE sql AS 'SELECT 1'"""
+USERS = ["stranger", "grantee", "member", "owner"]
+# ALREADY_EXISTS, DUPLICATE_KEY and IN_USE come to those who may.
+AFTER_RIGHTS = {20105, 20109, 20113}
+
+
+class Matrix:
+    def __init__(self, cluster):
+        self.admin = cluster[0]
+        for user in USERS:
+            self.admin.sql(f"CREATE USER {user} PASSWORD ?", PASSWORD)
+        for text in ["CREATE ROLE team", "GRANT team TO member", f"GRANT {CREATE} TO owner"]:
+            self.admin.sql(text)
+        self.connections = {user: [i.connect(user, PASSWORD) for i in cluster] for user in USERS}
+        self.connections["guest"] = [connect(i.host, i.port, None, None) for i in cluster]
+
+    def renew(self):
+        self.connections["owner"][0].call("picodata.sql", (OBJECTS,))
+        self.admin.sql(f"REVOKE {CREATE} FROM grantee, team, PUBLIC")
+
+    def grant(self, rights, to):
+        for right in rights:
+            self.admin.sql(f"GRANT {right} TO {to}")
+
+    def check(self, function, arguments, allowed, instances=range(4)):
+        """Those who may come last, since they change things."""
+        for user, at in itertools.product(sorted(self.connections, key=lambda user: user in allowed), instances):
+            try:
+                self.connections[user][at].call(f"picodata.{function}", arguments)
+                assert user in allowed, (user, at)
+            except tarantool.error.DatabaseError as error:
+                refusal = NO_ACCESS if user == "guest" else ACCESS_DENIED
+                assert error.args[0] in (AFTER_RIGHTS if user in allowed else {refusal}), (user, at, error)
+
+
+@pytest.fixture(scope="module")
+def matrix(cluster):
+    return Matrix(cluster)
+
+
+def test_no_function_is_left_out():
+    assert {call[0] for call in GRANTABLE + OWNERS} == {name for name, asks in functions() if asks == "by_names"}
+
+
+@pytest.mark.parametrize(("function", "arguments", "rights"), GRANTABLE, ids=str)
+def test_it_takes_all_of_its_rights_and_no_more(matrix, function, arguments, rights):
+    for lacking in rights:
+        matrix.renew()
+        matrix.grant({READ, INSERT, UPDATE, DELETE, TRUNCATE, CREATE, EXECUTE} - {lacking}, "PUBLIC")
+        matrix.check(function, arguments, {"owner"})
+    matrix.renew()
+    matrix.grant(rights, "grantee, team")
+    matrix.check(function, arguments, {"owner", "grantee", "member"})
+    matrix.grant(rights, "PUBLIC")
+    matrix.check(function, arguments, set(USERS))
+
+
+@pytest.mark.parametrize(("function", "arguments"), OWNERS, ids=str)
+def test_no_right_makes_an_owner(matrix, function, arguments):
+    for instance in range(4):
+        matrix.renew()
+        matrix.grant([CREATE, "ALL ON t, w", "ALL ON SEQUENCE s", "ALL ON ROUTINE p, f"], "grantee, team")
+        matrix.check(function, arguments, {"owner"}, [instance])
+
+
+@pytest.mark.parametrize("text", ADMINS)
+def test_users_are_admins_affair(matrix, text):
+    matrix.check("sql", (text,), set())

@@ -20,7 +20,8 @@ def restored(workshop, cluster, folder):
     return copy
 
 
-def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path):
+@pytest.mark.parametrize("masters_first", [True, False])
+def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path, masters_first):
     cluster = workshop.pairs()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("CREATE TABLE cold (id INT PRIMARY KEY, v INT) USING vinyl")
@@ -32,7 +33,10 @@ def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path):
     client = cluster[3].connect()
     writer = Worker(lambda n: client.call("picodata.sql", ("INSERT INTO t VALUES (?, ?)", [1000 + n, n])))
     writer.start()
-    for instance in cluster:
+    masters = {replicaset["master"] for replicaset in cluster[0].status()["replicasets"]}
+    for instance in sorted(cluster, key=lambda i: i.name in masters, reverse=masters_first):
+        rounds = writer.rounds
+        wait_until(lambda since=rounds: writer.rounds > since + 20, "rows that earlier copies lack")
         folder = tmp_path / "b" / instance.name
         answer = instance.call("backup", str(folder))
         assert answer["folder"] == str(folder)
@@ -48,7 +52,14 @@ def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path):
     cluster[1].sql("DELETE FROM t")
     cluster.stop()
 
-    copy.start().wait_in_sync()
+    copy.start()
+
+    def have_same_rows():
+        homes = {i["name"]: i["replicaset"] for asked in copy for i in asked.status()["instances"]}
+        return len({(homes[i.name], *i.eval("return box.space.t:len()")) for i in copy}) == 2
+
+    wait_until(have_same_rows, "replicas to have the rows of their masters")
+    copy.wait_whole().wait_in_sync()
     for instance in copy:
         for table in ("t", "g", "cold"):
             assert instance.sql(f"SELECT count(*), sum(v) FROM {table} WHERE id < 1000") == [[200, 19900]]

@@ -353,17 +353,23 @@ function setup.help(name)
     return require('picodata.facade').help(name)
 end
 
+--- Tarantool tries again by itself when a connection breaks, and never when a row could not be read or applied. It
+--- tries in vain when the other's log does not reach back to this instance's rows, as after a restore.
+local function failure_of(upstream)
+    local message = tostring(upstream.message)
+    local has_gap = upstream.status ~= 'follow' and message:find('Missing .xlog file', 1, true)
+    return (upstream.status == 'stopped' or has_gap) and message or nil
+end
+
 --- Which members of the replicaset follow this instance, and which it follows: {[uuid] = {upstream=, downstream=}}.
---- What has ended following one for good is its `failure`: Tarantool tries again by itself when a connection breaks,
---- and never when a row could not be read or applied.
+--- What has ended following one for good is its `failure`.
 function setup.links()
     local links = setmetatable({}, {__serialize = 'map'})
     for _, member in pairs(box.info.replication) do
         links[member.uuid] = {
             upstream = member.upstream ~= nil and member.upstream.status == 'follow',
             downstream = member.downstream ~= nil and member.downstream.status == 'follow',
-            failure = member.upstream ~= nil and member.upstream.status == 'stopped'
-                and tostring(member.upstream.message) or nil,
+            failure = member.upstream and failure_of(member.upstream),
         }
     end
     return links

@@ -37,6 +37,8 @@ const REPAIRS_MAX: u32 = 5;
 const REPAIR_PAUSE_S: f64 = 0.5;
 /// What Tarantool says where there is no room for a row: a copy of all rows would not find any either.
 const OUT_OF_ROOM: [&str; 2] = ["Failed to write to disk", "Failed to allocate"];
+/// What it says when the master's log does not reach back to the rows that are here: no other attempt finds more.
+const LOG_GAP: &str = "Missing .xlog file";
 /// A pause after something went wrong.
 const REST_S: f64 = 0.1;
 
@@ -216,7 +218,7 @@ fn repair(node: &'static Node) -> Result<()> {
     if !OUT_OF_ROOM.iter().any(|words| failure.contains(words)) {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
-    if lineage.repairs.get() > REPAIRS_MAX {
+    if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {
         log::error!("picodata: this instance can not follow its master: {failure}; it rejoins without data");
         *lineage.stray.borrow_mut() = Some(failure);
         node.facts.changed.notify_all();

@@ -200,6 +200,8 @@ def test_what_the_other_side_does_not_take_is_refused_and_harms_nobody(tmp_path)
         f"""
         local at = '{address}'
         serve(at, true)
+        -- Connected first: copying the large text may take longer than a connection has to come about.
+        expect(fate('floor.operate', at, '', {{1}}, 60000), {{'Ok', 0}})
         local big, left = ('x'):rep(135e6), 50
         for number = 1, left do
             fiber.create(function()

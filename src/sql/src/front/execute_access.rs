@@ -5,6 +5,7 @@ use crate::front::execute::{Answer, Execution};
 use crate::front::statement::{AccessStatement, Password, SchemaAction};
 use crate::syntax::Name;
 use model::{AccessChange, Code, Error, Result, Target, Value, Verifier};
+use std::sync::atomic::Ordering;
 use wire::verifier;
 
 /// A longer password is a mistake.
@@ -28,6 +29,7 @@ impl Execution<'_> {
                 self.drop_owned(role, cascade).await?;
             }
         }
+        self.within.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
         Ok(Answer::Count(0))
     }

@@ -19,6 +19,7 @@ import tempfile
 import threading
 import time
 
+import msgpack
 import postgres
 from harness import ROOT, Cluster, wait_until
 
@@ -44,6 +45,8 @@ OPERATIONS = [
     ("raw-get", "box SELECT at a storage"),
     ("insert-many", "crud.insert_many of 100"),
 ]
+
+KEY = "<key>"
 
 QUERIES = [
     "SELECT count(*) FROM big",
@@ -92,6 +95,14 @@ def load(instance, operation, **settings):
     if done.returncode != 0:
         raise RuntimeError(f"{operation}: {done.stderr.strip()}")
     return json.loads(done.stdout)
+
+
+def load_calls(instance, function, *arguments, **settings):
+    """Calls of a function below `picodata`; each has another number where the arguments have `KEY`."""
+    pieces = msgpack.packb(arguments).split(msgpack.packb(KEY))
+    return load(
+        instance, "call", function=f"picodata.{function}", arguments=",".join(p.hex() for p in pieces), **settings
+    )
 
 
 class Pinger:

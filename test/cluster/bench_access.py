@@ -4,22 +4,23 @@ Four instances in two replicasets, as the tests start them. Times are from quest
 those of all instances for one operation, from /proc, in alternating turns.
 """
 
+import concurrent.futures
 import itertools
 import pathlib
 import statistics
 import sys
 import tempfile
-import threading
 import time
 
 from harness import Cluster
 
-from bench import Cpu, Pinger
+from bench import KEY, Cpu, Pinger, load_calls
 
 PASSWORD = "a good password"
 CHANGES = 100
-TURNS = 7
-OPERATIONS = 8_000
+TURNS = 11
+LOAD = {"in_flight": 64, "milliseconds": 1000}
+ADMIN, APP = "admin:secret", f"app:{PASSWORD}"
 ROLES, GRANTS_EACH = 10_000, 10
 PROCEDURES, PROCEDURE_BYTES = 64, 250_000
 PAY = """CREATE PROCEDURE pay(b INT, src BIGINT, dst BIGINT, amount BIGINT) LANGUAGE plpgsql AS $$
@@ -33,6 +34,7 @@ END $$"""
 TRANSACTION = """BEGIN; SELECT balance FROM accounts WHERE bank = ? AND id = 10;
 UPDATE accounts SET balance = balance - ? WHERE bank = ? AND id = 10;
 UPDATE accounts SET balance = balance + ? WHERE bank = ? AND id = 11; COMMIT"""
+BUMP = """local row = picodata.crud.get('t', id).rows[1] picodata.crud.replace('t', {id, row and row[2] + 1 or 0})"""
 
 
 def times_ms(instance, texts):
@@ -62,51 +64,57 @@ def paired(cluster, pairs):
     for _ in range(TURNS):
         for name, run in pairs.items():
             cpu = Cpu(cluster)
-            for number in range(OPERATIONS):
-                run(number)
-            costs[name].append(cpu.per(OPERATIONS)[0])
+            done = run()
+            costs[name].append(cpu.per(done["operations"])[0])
     first, second = costs.values()
     ratio = statistics.median(b / a for a, b in zip(first, second, strict=True))
     shown = ", ".join(f"{name} {statistics.median(cost):.1f} us" for name, cost in costs.items())
-    return f"{shown}: ratio {ratio:.3f}"
+    return f"{shown}: ratio {ratio:.3f}, {done['operations'] / done['seconds']:.0f} a second"
 
 
-def under_load(cluster, run):
-    done = threading.Event()
-
-    def write(first):
-        connection, keys = cluster[first % len(cluster)].connect(), itertools.count(1_000_000 * (first + 1))
-        while not done.is_set():
-            connection.call("picodata.crud.replace", ("t", [next(keys), first]))
-
-    writers = [threading.Thread(target=write, args=(number,)) for number in range(8)]
-    for writer in writers:
-        writer.start()
-    run()
-    done.set()
-    for writer in writers:
-        writer.join()
+def calls(instance, login, function, *arguments, **settings):
+    return lambda: load_calls(instance, function, *arguments, login=login, **{**LOAD, **settings})
 
 
-def measure(cluster):
+def measure_changes(cluster):
     admin = cluster[0]
     admin.sql("CREATE TABLE t (id BIGINT PRIMARY KEY, v INT)")
     for name, texts in changes(0).items():
         print(f"{name}: {times_ms(admin, texts)}", flush=True)
-    under_load(cluster, lambda: [print(f"{n} beside writers: {times_ms(admin, x)}") for n, x in changes(1000).items()])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        writes = pool.submit(calls(cluster[1], ADMIN, "crud.replace", "t", [KEY, 1], milliseconds=8000))
+        for name, texts in changes(1000).items():
+            print(f"{name} beside writers: {times_ms(admin, texts)}", flush=True)
+        print(f"the writers {'ended too early' if writes.done() else 'went on'}: {writes.result()}")
 
+
+def measure_rights(cluster):
+    admin = cluster[0]
     admin.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
     for number in range(10):
         admin.sql(f"CREATE ROLE chain{number}")
         admin.sql(f"GRANT chain{number} TO {f'chain{number - 1}' if number else 'app'}")
-    admin.sql("GRANT SELECT, INSERT ON t TO chain9")
-    users = {"admin": admin.connect(), "a user with 10 roles": admin.connect("app", PASSWORD)}
-    gets = {name: lambda n, c=c: c.call("picodata.crud.get", ("t", n)) for name, c in users.items()}
+    admin.sql("GRANT ALL ON t TO chain9")
+    users = {"admin": ADMIN, "a user with 10 roles": APP}
+    gets = {name: calls(admin, login, "crud.get", "t", KEY) for name, login in users.items()}
     print(f"crud.get by {paired(cluster, gets)}", flush=True)
-    keys = itertools.count(10**9)
-    inserts = {name: lambda _, c=c: c.call("picodata.crud.insert", ("t", [next(keys), 1])) for name, c in users.items()}
-    print(f"crud.insert by {paired(cluster, inserts)}", flush=True)
+    firsts = itertools.count(10**9, 10**6)
 
+    def inserts(login):
+        return lambda: calls(admin, login, "crud.insert", "t", [KEY, 1], first=next(firsts), keys=10**6)()
+
+    print(f"crud.insert by {paired(cluster, {name: inserts(login) for name, login in users.items()})}", flush=True)
+    admin.sql("TRUNCATE t")
+    admin.sql(f"CREATE USER watched PASSWORD '{PASSWORD}'")
+    admin.sql("GRANT chain0 TO watched")
+    admin.sql("ALTER USER watched SET audit = 'read,write'")
+    users = {"without audit": APP, "with": f"watched:{PASSWORD}"}
+    writes = {name: calls(admin, login, "crud.replace", "t", [KEY, 1]) for name, login in users.items()}
+    print(f"crud.replace {paired(cluster, writes)}", flush=True)
+
+
+def measure_procedures(cluster):
+    admin = cluster[0]
     admin.sql(
         "CREATE TABLE accounts (bank INT, id BIGINT, balance BIGINT NOT NULL,"
         " PRIMARY KEY (bank, id)) DISTRIBUTED BY (bank)"
@@ -114,12 +122,27 @@ def measure(cluster):
     for bank in range(100):
         admin.sql("INSERT INTO accounts VALUES (?, 10, 1000000000), (?, 11, 0)", bank, bank)
     admin.sql(PAY)
-    connection = admin.connect()
     ways = {
-        "BEGIN ... COMMIT": lambda n: connection.call("picodata.sql", (TRANSACTION, [n % 100, 1, n % 100, 1, n % 100])),
-        "CALL": lambda n: connection.call("picodata.sql", ("CALL pay(?, 10, 11, 1)", [n % 100])),
+        "BEGIN ... COMMIT": calls(admin, ADMIN, "sql", TRANSACTION, [KEY, 1, KEY, 1, KEY], keys=100),
+        "CALL": calls(admin, ADMIN, "sql", "CALL pay(?, 10, 11, 1)", [KEY], keys=100),
     }
     print(paired(cluster, ways), flush=True)
+    admin.sql(f"CREATE PROCEDURE bump(id BIGINT) LANGUAGE lua ON TABLE t (id) AS $$ {BUMP} $$")
+    for instance in cluster:
+        instance.eval(f"local picodata = require('picodata') function global_bump(id) {BUMP} end")
+    names = {"a global Lua function": "global_bump", "a procedure in Lua": "bump"}
+    ways = {way: calls(admin, ADMIN, "call", "t", KEY, "write", name, [KEY]) for way, name in names.items()}
+    print(paired(cluster, ways), flush=True)
+
+
+def measure_conversion(cluster):
+    admin, rows = cluster[0], 1_000_000
+    admin.sql("TRUNCATE t")
+    calls(admin, ADMIN, "crud.replace", "t", [KEY, KEY], keys=rows, requests=rows, milliseconds=600_000)()
+    with Pinger(cluster) as pinger:
+        taken = times_ms(admin, ["ALTER TABLE t ALTER v TYPE TEXT"])
+    print(f"{rows} rows converted in {taken}; longest wait for an instance: {pinger.longest_ms():.1f} ms", flush=True)
+    admin.sql("DROP TABLE t")
 
 
 def restart_s(cluster, instance):
@@ -160,13 +183,18 @@ def measure_many(cluster):
     print(f"restart: {before[0]:.2f} s before, {after[0]:.2f} s after; memory: {before[1]:.0f} and {after[1]:.0f} MB")
 
 
-if __name__ == "__main__":
+def on_new_cluster(*parts):
     with tempfile.TemporaryDirectory(prefix="picodata-bench-") as folder:
-        cluster = Cluster(pathlib.Path(folder), 4, replication_factor=2).start()
+        cluster = Cluster(pathlib.Path(folder), 4, replication_factor=2, memtx_memory=1 << 30, audit="audit.jsonl")
         try:
-            cluster.wait_balanced()
-            if sys.argv[1:] != ["many"]:
+            cluster.start().wait_balanced().wait_in_sync()
+            for measure in parts:
                 measure(cluster)
-            measure_many(cluster)
         finally:
             cluster.kill()
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] != ["many"]:
+        on_new_cluster(measure_changes, measure_rights, measure_procedures, measure_conversion)
+    on_new_cluster(measure_many)

@@ -19,9 +19,10 @@ const GREETING_BYTES: usize = 128;
 /// A frame begins with its length as a 32-bit MessagePack integer.
 const LENGTH_BYTES: usize = 5;
 
-/// A connection as the user guest.
+/// A connection as the user guest, until it logs in.
 pub struct Connection {
     stream: TcpStream,
+    greeting: [u8; GREETING_BYTES],
     outgoing: Vec<u8>,
     incoming: Vec<u8>,
     /// How much of `incoming` has been taken.
@@ -32,8 +33,19 @@ impl Connection {
     pub fn open(address: &str) -> Result<Self> {
         let mut stream = TcpStream::connect(address).map_err(broken)?;
         stream.set_nodelay(true).map_err(broken)?;
-        stream.read_exact(&mut [0; GREETING_BYTES]).map_err(broken)?;
-        Ok(Self { stream, outgoing: Vec::new(), incoming: Vec::new(), taken: 0 })
+        let mut greeting = [0; GREETING_BYTES];
+        stream.read_exact(&mut greeting).map_err(broken)?;
+        Ok(Self { stream, greeting, outgoing: Vec::new(), incoming: Vec::new(), taken: 0 })
+    }
+
+    pub fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
+        let proof = wire::scramble::scramble(password, &wire::greeting::read(&self.greeting)?);
+        wire::frame::write_auth(&mut self.outgoing, 0, user, &proof);
+        self.flush()?;
+        while self.answer()?.is_none() {
+            self.fill()?;
+        }
+        Ok(())
     }
 
     /// Appends a request to what the next `flush` sends; `body` writes the body's map.

@@ -12,6 +12,9 @@ pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<S
     let duration = Duration::from_millis(settings.number("milliseconds", 5000)?);
     let requests_max = settings.number("requests", u64::MAX)?;
     let mut connection = Connection::open(address)?;
+    if let Some((user, password)) = settings.text("login", "").split_once(':') {
+        connection.log_in(user, password)?;
+    }
     let mut latencies_ns: Vec<u64> = Vec::new();
     // Where the requests in flight were sent; answers come in any order, syncs stay within a window.
     let mut sent_at: Vec<Instant> = Vec::new();

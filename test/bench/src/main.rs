@@ -4,6 +4,7 @@
 //! measures from the outside only: who starts the instances and reads their CPU time is test/cluster/bench.py.
 //!
 //!     picodata-bench load ADDRESS OPERATION in_flight=32 seconds=5 keys=100000 [table=kv] [space=512] [first=1]
+//!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond
 
 mod iproto;

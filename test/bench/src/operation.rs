@@ -27,6 +27,8 @@ enum Kind {
     /// REPLACE and SELECT on a space of one storage, without us: the floor.
     RawPut,
     RawGet,
+    /// Any function, with keys that count up from `first` and begin again after `keys` of them.
+    Call,
 }
 
 /// An operation on a table of (id, value), or on a space of (bucket id, id, value).
@@ -40,6 +42,9 @@ pub struct Operation {
     first: u64,
     value: String,
     statement: String,
+    function: String,
+    /// MessagePack of its arguments, cut where the key belongs.
+    arguments: Vec<Vec<u8>>,
 }
 
 impl Operation {
@@ -52,6 +57,7 @@ impl Operation {
             "sql-insert" => Kind::SqlInsert,
             "raw-put" => Kind::RawPut,
             "raw-get" => Kind::RawGet,
+            "call" => Kind::Call,
             _ => return Err(wrong(&format!("there is no operation {name}"))),
         };
         let table = settings.text("table", "kv");
@@ -68,6 +74,8 @@ impl Operation {
             first: settings.number("first", 0)?,
             value: "x".repeat(VALUE_BYTES),
             statement,
+            function: settings.text("function", ""),
+            arguments: settings.text("arguments", "").split(',').map(from_hex).collect::<Result<_>>()?,
         })
     }
 
@@ -102,6 +110,14 @@ impl Operation {
                 write_str(out, &self.statement);
                 self.write_row(out, self.first + n);
             }),
+            Kind::Call => call(connection, n, &self.function, |out| {
+                for (at, piece) in self.arguments.iter().enumerate() {
+                    if at > 0 {
+                        write_uint(out, self.first + n % self.keys);
+                    }
+                    out.extend_from_slice(piece);
+                }
+            }),
             Kind::RawPut => connection.request(iproto::REPLACE, n, |out| self.write_raw_put(out, id)),
             Kind::RawGet => connection.request(iproto::SELECT, n, |out| self.write_raw_get(out, id)),
         }
@@ -115,11 +131,7 @@ impl Operation {
 
     /// A call with two arguments, which `args` writes.
     fn call(&self, connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&mut Vec<u8>)) {
-        connection.request(iproto::CALL, n, |out| {
-            write_map_len(out, 2);
-            write_uint(out, KEY_FUNCTION);
-            write_str(out, function);
-            write_uint(out, KEY_TUPLE);
+        call(connection, n, function, |out| {
             write_array_len(out, 2);
             args(out);
         });
@@ -154,6 +166,22 @@ impl Operation {
         write_uint(out, raw_bucket(id));
         write_int(out, id as i64);
     }
+}
+
+/// A call with the array that `args` writes.
+fn call(connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&mut Vec<u8>)) {
+    connection.request(iproto::CALL, n, |out| {
+        write_map_len(out, 2);
+        write_uint(out, KEY_FUNCTION);
+        write_str(out, function);
+        write_uint(out, KEY_TUPLE);
+        args(out);
+    });
+}
+
+fn from_hex(digits: &str) -> Result<Vec<u8>> {
+    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or_else(|| wrong("arguments are hexadecimal"))
 }
 
 /// As many buckets as a default tier has.

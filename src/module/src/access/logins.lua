@@ -89,12 +89,13 @@ local function write_user(id, name, hash, functions)
             adopt(other)
         end
     end
-    if space:get(id) ~= nil then
-        space:update(id, {{'=', 'name', name}, {'=', 'auth', auth}})
-    else
+    local known = space:get(id)
+    if known == nil then
         -- Tarantool 3 keeps more about each user.
         local is_longer = #space:format() > 5
         space:insert(is_longer and {id, ADMIN_ID, name, 'user', auth, {}, 0} or {id, ADMIN_ID, name, 'user', auth})
+    elseif known.name ~= name or known.auth['chap-sha1'] ~= hash then
+        space:update(id, {{'=', 'name', name}, {'=', 'auth', auth}})
     end
     local lacking, surplus = compare_rights(id, functions)
     for _, key in ipairs(surplus) do

@@ -5,15 +5,17 @@ use super::{fiber, session, setup};
 use model::msgpack::Reader;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::Builder;
+use std::thread::{Builder, park_timeout};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Lines that wait to be written.
@@ -22,6 +24,8 @@ const LINES_MAX: usize = 10_000;
 const CONNECTED_MAX: usize = 10_000;
 /// How much is written at once.
 const WRITE_BYTES: usize = 256 << 10;
+/// Lines gather for so long after a write: waking the thread for each of them costs more than making it.
+const GATHER: Duration = Duration::from_millis(5);
 /// How long the end of the process waits for those that are left.
 const CLOSE: Duration = Duration::from_millis(200);
 
@@ -68,32 +72,34 @@ fn failed(path: &Path, error: &std::io::Error) -> Error {
     Error::new(Code::Config, message).with_hint("audit takes the name of a file or of a named pipe")
 }
 
-/// What happened, as the writer gets it: it makes the text.
+/// What happened, as the writer gets it.
 struct Line {
     at: SystemTime,
-    event: &'static str,
-    about: Vec<(&'static str, Value)>,
+    /// JSON of its fields, each behind a comma.
+    fields: Vec<u8>,
     /// Lines before it that there was no room for.
     lost: u64,
 }
 
 impl Line {
     /// Appends the line, which also counts `lost` earlier ones.
-    fn append_to(self, text: &mut String, instance: &str, lost: u64) {
+    fn append_to(self, text: &mut Vec<u8>, instance: &str, lost: u64) {
         let since_epoch = self.at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = format_timestamp(i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX), true);
-        let mut line = Map::new();
-        line.insert("time".into(), json!(at));
-        line.insert("instance".into(), json!(instance));
-        line.insert("event".into(), json!(self.event));
-        let known = self.about.into_iter().filter(|(_, value)| !value.is_null());
-        line.extend(known.map(|(key, value)| (key.to_owned(), value)));
+        [r#"{"time":""#, &at, "\""].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+        append_field(text, "instance", instance);
+        text.extend_from_slice(&self.fields);
         if self.lost + lost > 0 {
-            line.insert("lost".into(), json!(self.lost + lost));
+            append_field(text, "lost", self.lost + lost);
         }
-        text.push_str(&Value::Object(line).to_string());
-        text.push('\n');
+        text.extend_from_slice(b"}\n");
     }
+}
+
+fn append_field(text: &mut Vec<u8>, key: &'static str, value: impl Serialize) {
+    [",\"", key, "\":"].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+    // Texts and numbers always go into memory.
+    let _ = serde_json::to_writer(text, &value);
 }
 
 /// On the thread that writes: until the sender is gone. Lines that wait are written together.
@@ -101,7 +107,7 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
     let mut lost = 0;
     while let Ok(first) = lines.recv() {
         // What was written in part ends here.
-        let mut text = if lost > 0 { "\n".to_owned() } else { String::new() };
+        let mut text = if lost > 0 { vec![b'\n'] } else { Vec::new() };
         let mut count = lost + first.lost + 1;
         first.append_to(&mut text, instance, lost);
         while text.len() < WRITE_BYTES
@@ -113,19 +119,33 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
         if file.is_none() {
             file = append_to(path).ok();
         }
-        match file.as_mut().map(|file| file.write_all(text.as_bytes())) {
+        match file.as_mut().map(|file| file.write_all(&text)) {
             Some(Ok(())) => lost = 0,
             // A pipe that nobody reads any more is opened again.
             _ => (file, lost) = (None, count),
+        }
+        if text.len() < WRITE_BYTES {
+            park_timeout(GATHER);
         }
     }
 }
 
 /// Writes a line: what happened, and more about it.
 pub fn note(event: &'static str, about: &[(&'static str, Value)]) {
+    send(event, None, about);
+}
+
+fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Value)]) {
     AUDIT.with_borrow_mut(|audit| {
         let Some(audit) = audit else { return };
-        let line = Line { at: SystemTime::now(), event, about: about.to_vec(), lost: audit.lost };
+        let mut fields = Vec::with_capacity(192);
+        append_field(&mut fields, "event", event);
+        fields.extend_from_slice(client.map_or(&[], |client| &client.0));
+        about
+            .iter()
+            .filter(|(_, value)| !value.is_null())
+            .for_each(|(key, value)| append_field(&mut fields, key, value));
+        let line = Line { at: SystemTime::now(), fields, lost: audit.lost };
         match audit.lines.try_send(line) {
             Ok(()) => audit.lost = 0,
             Err(_) => audit.lost += 1,
@@ -133,12 +153,9 @@ pub fn note(event: &'static str, about: &[(&'static str, Value)]) {
     });
 }
 
-/// Who is connected.
+/// Who is connected: the user and the address, as fields of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Client {
-    user: String,
-    address: String,
-}
+pub struct Client(Arc<[u8]>);
 
 /// The client that the running fiber works for, while there is an audit; None for this instance's own fibers.
 pub fn client() -> Option<Client> {
@@ -154,7 +171,11 @@ pub fn client() -> Option<Client> {
         let mut reader = Reader::new(&answer);
         let has_client = reader.array_len().ok()? == 2;
         has_client.then_some(())?;
-        let client = Client { user: reader.str().ok()?.to_owned(), address: reader.str().ok()?.to_owned() };
+        let mut fields = Vec::new();
+        for key in ["user", "address"] {
+            append_field(&mut fields, key, reader.str().ok()?);
+        }
+        let client = Client(fields.into());
         CONNECTED.with_borrow_mut(|clients| {
             // Those that have left are forgotten with all others: nobody tells of them.
             if clients.len() >= CONNECTED_MAX {
@@ -188,8 +209,8 @@ pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
 
 /// Writes a line about what a client asked for. Does nothing for this instance's own fibers.
 pub fn note_of_client(event: &'static str, about: &[(&'static str, Value)]) {
-    if let Some(Client { user, address }) = client() {
-        note(event, &[&[("user", user.into()), ("address", address.into())], about].concat());
+    if let Some(client) = client() {
+        send(event, Some(&client), about);
     }
 }
 

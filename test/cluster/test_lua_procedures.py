@@ -235,3 +235,10 @@ def test_only_admin_makes_and_owns_it_and_others_may_call_it(bank):
 def test_what_makes_no_sense_is_refused(bank, text, said):
     assert said in " ".join(str(part) for part in error(bank[0], text))
     assert "no procedure" in error(bank[0], "CALL bad()")[1]
+
+
+def test_an_answer_has_a_bound(workshop):
+    cluster = workshop.cluster(1).start()
+    procedure(cluster, "return large")
+    cluster[0].eval("large = ('x'):rep(1e8)")
+    assert "more than 64 MiB" in error(cluster[0], "CALL t()")[1]

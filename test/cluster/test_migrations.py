@@ -137,3 +137,11 @@ def test_comments_are_shown(cluster):
     admin.sql("COMMENT ON TABLE told IS NULL")
     assert admin.sql("SELECT current_schema()") == [["public"]]
     assert admin.sql("SELECT comment FROM _pico_table WHERE name = 'told'") == [[None]]
+
+
+def test_a_text_has_no_more_changes_than_one_turn_of_an_instance_takes(cluster):
+    made = "CREATE TABLE wide (id INT PRIMARY KEY)"
+    for changes in (["TRUNCATE wide"] * 1000, [f"ALTER TABLE wide ADD c{n} INT" for n in range(300)]):
+        with pytest.raises(tarantool.error.DatabaseError, match=r"20200.*several texts"):
+            cluster[0].sql("; ".join([made, *changes]))
+    cluster[0].sql(made)

@@ -8,6 +8,7 @@ use crate::sequence::Sequence;
 use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Which of Tarantool's engines keeps a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -304,9 +305,10 @@ impl Table {
         if self.columns.is_empty() || self.columns.len() > COLUMNS_MAX {
             return invalid(format!("a table has 1 to {COLUMNS_MAX} columns, not {}", self.columns.len()));
         }
-        for (at, column) in self.columns.iter().enumerate() {
+        let mut names = BTreeSet::new();
+        for column in &self.columns {
             check_name("column", &column.name)?;
-            if self.columns[..at].iter().any(|other| other.name == column.name) {
+            if !names.insert(&column.name) {
                 return invalid(format!("column \"{}\" is named twice", column.name));
             }
         }

@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 
 /// Changes in one batch: all of them are applied in one turn of the tx thread.
 const CHANGES_MAX: usize = 1_000;
+/// Columns that they go through together: each change copies and checks all of its table's.
+const COLUMNS_MAX: usize = 30_000;
 
 /// What the catalog keeps of a pending batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,7 +61,16 @@ impl State {
         version: u64,
     ) -> Result<(State, Vec<PendingChange>)> {
         let mut after = self.clone();
-        let parts = batch.parts().iter().map(|change| after.make(by, change, id, version)).collect::<Result<_>>()?;
+        let (mut parts, mut columns) = (Vec::new(), 0);
+        for change in batch.parts() {
+            parts.push(after.make(by, change, id, version)?);
+            columns += after.schema.tables.get(change.subject()).map_or(0, |table| table.columns.len());
+            if columns > COLUMNS_MAX {
+                let message =
+                    format!("at most {} changes of such wide tables can take effect together", parts.len() - 1);
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
+            }
+        }
         for table in after.schema.changed_at(version) {
             if let Some(before) = self.schema.table_by_id(table.id) {
                 after.schema.make_mut().renumber_indexes(before, &table, version)?;

@@ -11,6 +11,8 @@ local programs = {}
 
 --- Steps of Lua between two looks at the clock: about a millisecond.
 local LOOK_STEPS = 50000
+--- What a procedure may return.
+local ANSWER_MIB_MAX = 64
 
 --- Bodies by the names of their procedures: {version=, run=}.
 local compiled = {}
@@ -80,6 +82,10 @@ local function packed(result, width)
     end
     local text = result == nil and msgpack.NULL or json.encode(result)
     return msgpack.encode({{text}})
+end
+
+local function is_too_large(value)
+    return type(value) == 'string' and #value > ANSWER_MIB_MAX * 2 ^ 20
 end
 
 local function described(failure)
@@ -154,8 +160,13 @@ function programs.run(spec, args)
     elseif not is_good then
         return described(result)
     end
-    local is_packed, bytes = pcall(packed, result, spec.width)
-    if is_packed then
+    local is_packed, bytes = true, result
+    if not is_too_large(result) then
+        is_packed, bytes = pcall(packed, result, spec.width)
+    end
+    if is_too_large(bytes) then
+        return 'large', 0, ('it ran, and returned more than %d MiB'):format(ANSWER_MIB_MAX)
+    elseif is_packed then
         return 'done', 0, bytes
     end
     return 'error', 0, 'what it returned can not be sent: ' .. tostring(bytes)

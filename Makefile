@@ -47,7 +47,7 @@ deps-tests: ## the same for the tests, which compare with PostgreSQL and install
 
 build: deps ## build the module into build/
 	@test -e $(BUILD)/picodata/core.so || echo "Building the module. The first time cargo compiles a query engine:" \
-		"on two processors that takes a quarter of an hour."
+		"on two processors that takes about 20 minutes."
 	cd $(ROOT) && cargo build --release --workspace --lib
 	@mkdir -p $(BUILD)/picodata $(BUILD)/floor/picodata
 	@place() { cmp -s $$1 $$2 || ln -f $$1 $$2 2>/dev/null || install -m 755 $$1 $$2; }; \

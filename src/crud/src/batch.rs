@@ -271,7 +271,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return self.atomically(|batch| batch.transaction(op.payload, out));
         }
         let tables = self.tables;
-        let layout = layout_for(tables.layout(op.table).ok_or_else(|| tables.why_not(op.table))?, &op)?;
+        let layout = tables.layout(op.table).ok_or_else(|| tables.why_not(op.table))?;
+        let layout = layout.for_request(op.version, || op.writes_whole_rows() == Ok(true))?;
         let mut payload = op.payload;
         if op.verb.is_write() {
             check_version(layout, op.version)?;
@@ -660,16 +661,6 @@ fn not_answered(cause: &Error, has_written: bool) -> Error {
     }
     Error::new(Code::Unknown, format!("what was to be written is, and can not be answered: {}", cause.message))
         .with_hint("do not send it again; read what it was to answer")
-}
-
-/// The definition that an operation is run by.
-///
-/// Errors: `SchemaChanged` when it was made for columns that have been converted since.
-fn layout_for<'l>(layout: &'l Layout, op: &Op<'_>) -> Result<&'l Layout> {
-    layout.table.check_request(op.version).map(|()| layout).or_else(|error| {
-        let interim = layout.interim.as_deref().filter(|interim| interim.table.check_request(op.version).is_ok());
-        interim.filter(|_| op.writes_whole_rows().unwrap_or(false)).ok_or(error)
-    })
 }
 
 /// Whether the stored tuple has the values of `expected`, an array of field number and value in turns.

@@ -27,7 +27,7 @@ pub struct Layout {
     /// Positions of the columns that users see.
     pub visible: Vec<usize>,
     /// The interim definition that this one has followed: whole rows that were on their way are completed by it.
-    pub interim: Option<Arc<Layout>>,
+    interim: Option<Arc<Layout>>,
     /// Whether rows are checked for more than box checks.
     is_strict: bool,
     /// For columns that came later the stored value in rows from before; empty for the others.
@@ -69,6 +69,16 @@ impl Layout {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
         let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
+    }
+
+    /// The layout that a request made for this version of the definition is run by.
+    ///
+    /// Errors: `SchemaChanged` when it has to be made anew, because columns have been converted since.
+    pub fn for_request(&self, version: u64, writes_whole_rows: impl FnOnce() -> bool) -> Result<&Layout> {
+        self.table.check_request(version).map(|()| self).or_else(|error| {
+            let interim = self.interim.as_deref().filter(|interim| interim.table.check_request(version).is_ok());
+            interim.filter(|_| writes_whole_rows()).ok_or(error)
+        })
     }
 
     /// Whether rows are spread over buckets.

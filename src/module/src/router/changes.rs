@@ -42,6 +42,10 @@ impl Router {
     pub fn write_changes(&'static self, table: &Table, changes: Vec<RowChange>, deadline: Deadline) -> Result<u64> {
         let route = self.route_of(table)?;
         let encoded = encode_all(&route, &changes)?;
+        let is_whole = |change: &RowChange| {
+            matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
+        };
+        let are_whole = changes.iter().all(is_whole);
         drop(changes);
         if route.tier.is_none() {
             let mut list = Vec::new();
@@ -52,7 +56,8 @@ impl Router {
         let mut left = encoded;
         let mut report = Report::default();
         let result = self.patiently(deadline, true, || {
-            self.snapshot().table_for(table).map_err(Failure::NotSent)?;
+            let present = self.snapshot().table_by_id(table.id).cloned().map_err(Failure::NotSent)?;
+            present.layout.for_request(table.version, || are_whole).map_err(Failure::NotSent)?;
             let mut last = None;
             for outcome in self.send_changes(&route.layout, std::mem::take(&mut left), deadline)? {
                 match outcome.result {

@@ -55,7 +55,7 @@ impl Router {
         self.patiently(request.deadline, request.is_write, || match known.take() {
             Some(target) => self.attempt(request, &target),
             None => {
-                self.snapshot().table_for(&request.route.layout.table).map_err(Failure::NotSent)?;
+                self.snapshot().check_request(&request.route.layout.table).map_err(Failure::NotSent)?;
                 let target = self.target(request.route.layout.table.id, request.bucket).map_err(Failure::NotSent)?;
                 self.attempt(request, &target)
             }

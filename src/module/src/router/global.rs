@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: usize = 20;
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     let router = super::get()?;
     router.patiently(deadline, false, || {
-        router.snapshot().table_for(&layout.table).map_err(Failure::NotSent)?;
+        router.snapshot().check_request(&layout.table).map_err(Failure::NotSent)?;
         global::get(layout, key, out).map_err(|error| Failure::Refused(error, 0))
     })
 }

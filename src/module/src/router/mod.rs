@@ -106,12 +106,9 @@ impl Snapshot {
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the table was dropped while a request used it"))
     }
 
-    /// The table of today for a request that was made for an earlier definition.
-    ///
-    /// Errors: `SchemaChanged` when the request has to be made anew.
-    fn table_for(&self, then: &Table) -> Result<&Rc<TableRoute>> {
-        let route = self.table_by_id(then.id)?;
-        route.layout.table.check_request(then.version).map(|()| route)
+    /// Errors: `SchemaChanged` when a request that was made for this definition has to be made anew.
+    fn check_request(&self, then: &Table) -> Result<()> {
+        self.table_by_id(then.id)?.layout.table.check_request(then.version)
     }
 
     fn new(state: &State, ways: &Ways<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {

@@ -75,7 +75,9 @@ impl Router {
     fn parts(&self, rows: &Rows, left: &[usize]) -> Result<Vec<Part>> {
         let mut parts: HashMap<*const Target, Part> = HashMap::new();
         let snapshot = self.snapshot();
-        let tier = snapshot.table_for(&rows.layout.table)?.tier.clone();
+        let route = snapshot.table_by_id(rows.layout.table.id)?;
+        route.layout.for_request(rows.layout.table.version, || rows.verb != Verb::Upsert)?;
+        let tier = route.tier.clone();
         for &position in left {
             let bucket = rows.places[position].1;
             let target = tier.as_ref().and_then(|tier| tier.target(bucket));
@@ -110,7 +112,7 @@ impl Router {
         let table = route.layout.table.id;
         if route.tier.is_none() {
             return self.patiently(deadline, false, || {
-                self.snapshot().table_for(&route.layout.table).map_err(Failure::NotSent)?;
+                self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
                 let found = storage::get().and_then(|here| here.select(&route.layout, &selection, &[], count_only));
                 found.map_err(|error| Failure::Refused(error, 0))
             });
@@ -119,7 +121,7 @@ impl Router {
         let bucket = selection.single_bucket(&route.writer())?;
         let selection = Rc::new(selection);
         let answers: Vec<Found> = self.patiently(deadline, false, || {
-            self.snapshot().table_for(&route.layout.table).map_err(Failure::NotSent)?;
+            self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
             let targets = self.targets(table, bucket).map_err(Failure::NotSent)?;
             let task = |(target, ranges): (Rc<Target>, Vec<BucketRange>)| -> Task<Result<Found, Failure>> {
                 let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));

@@ -28,6 +28,8 @@ LUADIR ?= $(PREFIX)/share/lua/5.1
 LIBDIR ?= $(PREFIX)/lib/lua/5.1
 MANDIR ?= $(PREFIX)/share/man/man1
 UNITDIR ?= $(PREFIX)/lib/systemd/system
+# Tarantool loads one copy of the trampolines for each.
+PACKAGES := crud peer role schedule task
 LUA_FILES := $(notdir $(wildcard $(ROOT)/lua/picodata/*.lua))
 
 export LUA_PATH := $(ROOT)/lua/?.lua;;
@@ -52,7 +54,7 @@ build: deps ## build the module into build/
 	@mkdir -p $(BUILD)/picodata $(BUILD)/floor/picodata
 	@place() { cmp -s $$1 $$2 || ln -f $$1 $$2 2>/dev/null || install -m 755 $$1 $$2; }; \
 	place $(RELEASE)/libpicodata_core.so $(BUILD)/picodata/core.so; \
-	for door in picodata.so picodata/crud.so picodata/peer.so; do \
+	for door in picodata.so $(PACKAGES:%=picodata/%.so); do \
 		place $(RELEASE)/libpicodata_doors.so $(BUILD)/$$door; \
 	done; \
 	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
@@ -88,7 +90,7 @@ install-module:
 	install -m 755 $(ROOT)/lua/bin/picodata $(DESTDIR)$(BINDIR)/picodata
 	cd $(ROOT)/lua/picodata && install -m 644 $(LUA_FILES) $(DESTDIR)$(LUADIR)/picodata
 	install -m 755 $(BUILD)/picodata.so $(DESTDIR)$(LIBDIR)
-	cd $(BUILD)/picodata && install -m 755 core.so crud.so peer.so $(DESTDIR)$(LIBDIR)/picodata
+	cd $(BUILD)/picodata && install -m 755 core.so $(PACKAGES:%=%.so) $(DESTDIR)$(LIBDIR)/picodata
 
 env: ## for eval "$(make -s env)": paths that let any tarantool find the build
 	@echo "export LUA_PATH='$(LUA_PATH)'"

@@ -30,6 +30,15 @@ picodata set NAME VALUE [ADDRESS]     change one; the value `default` resets it
 picodata expel NAME [ADDRESS]         remove an instance from the cluster for good
 picodata backup FOLDER [ADDRESS]      copy an instance's data to a new folder on its machine, while it serves
 picodata recover NAME,... [ADDRESS]   go on without instances that are lost for good, with what they had
+picodata role new FOLDER              make the folder of a role, which works as it is
+picodata role test FOLDER             run its tests on a throw-away cluster
+picodata role deploy FOLDER [ADDRESS] [NAME=VALUE ...] [--settle SECONDS] [--watch]
+                                      put it on the cluster; with --watch again at each save
+picodata role call FUNCTION [JSON_ARRAY] [ADDRESS] [--on any|all|INSTANCE]
+picodata role status [ROLE] [ADDRESS] ends with 3 while a role is unhealthy
+picodata role configure ROLE NAME=VALUE ... [ADDRESS]
+picodata role rollback ROLE [ADDRESS] [--down]
+picodata role drop ROLE [ADDRESS] [--force] [--forget-migrations]
 picodata demo [start|stop|sql]        four instances with the nycflights13 data in ./.run
 picodata --version
 
@@ -243,6 +252,11 @@ function COMMANDS.recover(words)
     connection:call('picodata.recover', {{lost = lost, confirm = plan.confirm}})
     print('the instance begins again, and the others follow it')
     return 0
+end
+
+function COMMANDS.role(words)
+    local status, reason = require('picodata.role_cli').main(words)
+    return status or fail(reason, 2)
 end
 
 function COMMANDS.demo(words)

@@ -48,6 +48,28 @@ local FUNCTIONS = {
     {'crud.truncate', 'table[, opts]', 'deletes all rows'},
     {'call', "table, key, 'read'|'write', fn, args[, opts]", 'runs a stored function where the key lives'},
     {'bucket_id', 'table, key', 'the bucket of a primary key'},
+    {'set_labels', 'instance, labels', 'sets the labels of an instance, by which roles are placed'},
+    {'role.deploy', 'folder or files[, {config=, settle=, draft=}]', 'puts a role on all instances, one at a time'},
+    {'role.configure', 'name, changes', 'changes the configuration of a role'},
+    {'role.rollback', 'name[, {down=}]', 'goes back to the previous version of a role'},
+    {'role.drop', 'name[, {force=, forget_migrations=}]', 'stops and removes a role; its tables stay'},
+    {'role.status', '[name]', 'versions and health of a role on each instance, or of all roles'},
+    {'role.call', 'function[, args[, {on=, timeout=}]]', 'calls a function of a role on any, all or one instance'},
+    {'task.submit', '{task=, table=, key=, args=, idempotency_key=, ...}', 'submits a task; returns {id=, state=}'},
+    {'task.run', 'task[, {timeout=}]', 'submits a task and waits for its end'},
+    {'task.get', 'id', 'a task with its state, its result, or what it waits for'},
+    {'task.wait', 'id[, {timeout=}]', 'the same when it is over'},
+    {'task.cancel', 'id', 'ends a task that is not done'},
+    {'task.retry', 'id', 'has a task that waits or has failed begin now'},
+    {'task.claim', '{queue=, max=, wait=, lease=, worker=}', 'gives tasks to a worker, each with a token'},
+    {'task.extend', 'token[, seconds]', 'extends the lease of a task'},
+    {'task.finish', 'token[, result[, {sql=}]]', 'ends a task as done, in one transaction with its effects'},
+    {'task.fail', 'token, reason[, {retry_after=, give_up=}]', 'ends an attempt as failed'},
+    {'task.set_queue', 'name, {weight=, running_max=, waiting_max=, ordered=}', 'changes the settings of a queue'},
+    {'task.pause', 'queue', 'lets no task of a queue begin'},
+    {'task.resume', 'queue', 'ends a pause'},
+    {'schedule.set', 'name, {task=, cron=, zone=, every=, missed=, overlap=, ...}', 'submits a task in each period'},
+    {'schedule.drop', 'name', 'removes a schedule'},
     {'expel', 'name', 'removes an instance from the cluster for good'},
     {'switchover', 'replicaset[, instance]', 'the master hands over to another member in sync; answers who is master'},
     {'backup', 'folder', "copies this instance's data to a new folder on its machine, while it serves"},
@@ -58,26 +80,36 @@ local FUNCTIONS = {
     {'options', '', 'every option of picodata.start with its default and what it takes'},
 }
 
+local ARRAY = {__serialize = 'seq'}
+local ARGUMENT = 20002
+
 -- Packs the arguments with the missing ones kept as nulls: a Lua table alone would lose them.
 local function pack(...)
     local args = {...}
     for i = 1, select('#', ...) do
         if args[i] == nil then args[i] = msgpack.NULL end
     end
-    return msgpack.encode(setmetatable(args, {__serialize = 'seq'}))
+    local is_packed, bytes = pcall(msgpack.encode, setmetatable(args, ARRAY))
+    if not is_packed then
+        box.error({code = ARGUMENT, reason = 'the arguments can not be packed: ' .. tostring(bytes)})
+    end
+    return bytes
 end
 
-local function make(name)
+local picodata = {crud = {}, role = {}, task = {}, schedule = {}}
+
+-- The function of this name, called through an entry of the core. Not for users.
+function picodata._bind(name, call)
+    name = 'picodata.' .. name
     return function(...)
-        return (msgpack.decode(core.call('picodata.' .. name, pack(...))))
+        return (msgpack.decode(call(name, pack(...))))
     end
 end
 
-local picodata = {crud = {}}
 for _, entry in ipairs(FUNCTIONS) do
-    local name = entry[1]
-    local member = name:match('^crud%.(.*)$')
-    if member then picodata.crud[member] = make(name) else picodata[name] = make(name) end
+    local package, member = entry[1]:match('^(.*)%.(.*)$')
+    local functions = package and picodata[package] or picodata
+    functions[member or entry[1]] = picodata._bind(entry[1], core.call)
 end
 
 --- Calls a function without parameters as one transaction of this replicaset: all that it does with single rows of

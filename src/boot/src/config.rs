@@ -20,6 +20,7 @@ pub struct Config {
     pub peers: Vec<Address>,
     pub tier: String,
     pub failure_domain: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
     /// The tier's replication factor, only heeded when this instance bootstraps the cluster.
     pub replication_factor: u8,
     /// The tier's number of buckets, only heeded when this instance bootstraps the cluster.
@@ -66,6 +67,7 @@ pub const KEYS: &[Key] = &[
     Key { name: "peers", takes: "addresses of instances to find the cluster by", default: "{advertise}" },
     Key { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
     Key { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
+    Key { name: "labels", takes: "a table such as {kind='compute'}", default: "{}" },
     Key {
         name: "replication_factor",
         takes: "instances a replicaset, 1 to 31, when this instance bootstraps",
@@ -143,6 +145,7 @@ impl Config {
             peers,
             tier,
             failure_domain: table.map("failure_domain")?,
+            labels: table.map("labels")?,
             replication_factor: table.integer("replication_factor", 1, 31)?.unwrap_or(1) as u8,
             bucket_count: table.integer("bucket_count", 1, 1_000_000)?.unwrap_or(3000) as u32,
             admin_password,
@@ -221,7 +224,7 @@ impl Table {
             };
             let item = match known.name {
                 "peers" => read_strings(&mut reader),
-                "failure_domain" => read_map(&mut reader),
+                "failure_domain" | "labels" => read_map(&mut reader),
                 _ => reader.value().map(Item::Scalar),
             };
             let item = item.map_err(|_| wrong(known.name, "has a value of the wrong type"))?;
@@ -394,6 +397,7 @@ mod tests {
             ("sql_threads", Value::Integer(3)),
             ("join_timeout", Value::Integer(5)),
         ];
+        pairs.push(("labels", Value::Array(vec![])));
         pairs.push(("failure_domain", Value::Array(vec![])));
         assert_eq!(pairs.len(), KEYS.len());
         let config = Config::read(&options(&pairs), 2).unwrap();

@@ -39,6 +39,8 @@ pub enum Change {
     Format,
     /// Users, roles or rights.
     Access,
+    /// Roles, labels, queues or schedules.
+    Programs,
     Setting(String),
     Tier(TierName),
     Instance(InstanceName),
@@ -84,10 +86,15 @@ impl State {
             return Outcome::Refused(Error::internal(message));
         }
         self.index = index;
-        match self.check_guard(&entry.guard).and_then(|()| self.apply_op(index, &entry.op)) {
-            Ok(changes) => {
+        match self.check_guard(entry).and_then(|()| self.apply_op(index, &entry.op)) {
+            Ok(mut changes) => {
+                if let Guard::Migration { role, .. } = &entry.guard {
+                    self.write_receipt(role);
+                    changes.push(Change::Programs);
+                }
                 if changes.iter().any(Change::makes_version) {
                     self.version += 1;
+                    self.settle_roles();
                 }
                 Outcome::Applied { version: self.version, changes }
             }
@@ -127,6 +134,7 @@ impl State {
                 self.schema_prepare((index, *by), change, *timeout_ms, version)
             }
             Op::ChangeAccess { change, by } => self.change_access(*by, change, version),
+            Op::Programs(change) => self.change_programs(change, version),
             Op::SchemaCommit { id } => self.schema_commit(*id, version),
             Op::SchemaAbort { id, reason } => self.schema_abort(*id, reason, version),
             Op::AssignBuckets { tier, owners } => self.assign_buckets(tier, owners, version),
@@ -156,8 +164,9 @@ impl State {
         Ok(if changed { vec![Change::Setting(name.to_owned())] } else { vec![] })
     }
 
-    fn check_guard(&self, guard: &Guard) -> Result<()> {
-        match guard {
+    fn check_guard(&self, entry: &Entry) -> Result<()> {
+        match &entry.guard {
+            Guard::Migration { role, ticket } => self.check_ticket(role, *ticket, &entry.op),
             Guard::None => Ok(()),
             Guard::Catalog(version) if *version == self.version => Ok(()),
             Guard::Catalog(version) => {

@@ -39,6 +39,7 @@ impl fmt::Display for Op {
             Op::PutSetting { name, value } => write!(f, "set {name} to {value}"),
             Op::SchemaPrepare { change, .. } => write!(f, "prepare {}", describe(change)),
             Op::ChangeAccess { change, .. } => f.write_str(&change.describe()),
+            Op::Programs(change) => change.fmt(f),
             Op::SchemaCommit { id } => write!(f, "commit schema change {id}"),
             Op::SchemaAbort { id, reason } => write!(f, "abort schema change {id}: {reason}"),
             Op::AssignBuckets { tier, owners } => {

@@ -13,6 +13,7 @@ mod mastership;
 mod membership;
 pub mod op;
 pub mod placement;
+pub mod programs;
 mod recovery;
 mod routines;
 pub mod schema;

@@ -1,6 +1,7 @@
 //! What can be asked of the catalog: an operation, and the guard under which it holds.
 
 use crate::placement::MoveId;
+use crate::programs::ProgramChange;
 use crate::schema::SchemaId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, Newcomer, TierSpec};
@@ -18,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const ACCESS: Format = Format(3);
 /// The first format with batches of schema changes, and columns that are converted.
 pub const BATCHES: Format = Format(4);
+/// The first format with roles, tasks, schedules and labels.
+pub const PROGRAMS: Format = Format(5);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -119,6 +122,7 @@ pub enum Op {
         change: AccessChange,
         by: RoleId,
     },
+    Programs(ProgramChange),
     SchemaCommit {
         id: SchemaId,
     },
@@ -178,6 +182,9 @@ fn is_admin(by: &RoleId) -> bool {
 impl Op {
     /// Whether it changes the schema, rights, settings or members: not what the cluster decides by itself all the time.
     pub fn is_administrative(&self) -> bool {
+        if let Op::Programs(change) = self {
+            return change.is_administrative();
+        }
         matches!(
             self,
             Op::Bootstrap { .. }
@@ -227,6 +234,7 @@ impl Op {
             | Op::MoveDone { .. }
             | Op::Recover { .. }
             | Op::RaiseFormat { .. }
+            | Op::Programs(_)
             | Op::SequenceLease { .. } => false,
         }
     }
@@ -235,6 +243,8 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::Programs(_) => PROGRAMS,
+            Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
             Op::ChangeAccess { .. } => ACCESS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
             Op::SchemaPrepare { change, .. } if change.is_batch() => BATCHES,
@@ -269,6 +279,8 @@ pub enum Guard {
     Catalog(u64),
     /// A part is at this version; 0 means that it does not exist.
     Part { part: Part, version: u64 },
+    /// The entry is a step of a role's migration, whose ticket still is this: see `programs::migration`.
+    Migration { role: String, ticket: u64 },
 }
 
 /// An operation with its guard: one entry of the log.

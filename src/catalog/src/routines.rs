@@ -3,7 +3,7 @@
 use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
-use crate::topology::missing;
+use model::error::missing;
 use model::{Code, Error, Result, Routine, RoutineId, SchemaChange};
 
 pub const ROUTINES_MAX: usize = 10_000;

@@ -10,7 +10,7 @@ use crate::batch::Staging;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
-use crate::topology::missing;
+use model::error::missing;
 use model::{
     Alteration, Code, Distribution, Error, Generated, Index, Result, Rewrites, RoleId, Routine, RoutineId,
     SchemaChange, SequenceId, Table, TableId, TableState, View,
@@ -113,6 +113,11 @@ impl Schema {
         self.tables.get(name).filter(|table| table.state == TableState::Operable).map(Shared::arc)
     }
 
+    /// The tables of users.
+    pub fn public_tables(&self) -> impl Iterator<Item = &Table> {
+        self.tables.values().map(|table| &**table).filter(|table| !table.is_internal())
+    }
+
     pub fn table_by_id(&self, id: TableId) -> Option<&Shared<Table>> {
         self.tables.values().find(|table| table.id == id)
     }
@@ -125,6 +130,7 @@ impl Schema {
     /// An operable table for a change of it.
     pub(crate) fn changeable(&self, name: &str) -> Result<&Shared<Table>> {
         let table = self.table(name)?;
+        table.check_public()?;
         if table.state != TableState::Operable {
             return Err(conflict(format!("table \"{name}\" is being changed")));
         }

@@ -2,7 +2,7 @@
 //!
 //! Only what differs from the default is stored, so that a new default reaches old clusters.
 
-use crate::op::ACCESS;
+use crate::op::{ACCESS, PROGRAMS};
 use model::error::nearest;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,11 @@ macro_rules! settings {
             pub fn format(self) -> Format {
                 match self {
                     Setting::PasswordLengthMin | Setting::LuaBusyMaxMs => ACCESS,
+                    Setting::LuaMemoryMaxMb
+                    | Setting::RoleDrainS
+                    | Setting::TaskComputeMax
+                    | Setting::TaskHistoryMax
+                    | Setting::TaskMemoryPercent => PROGRAMS,
                     _ => Format::FIRST,
                 }
             }
@@ -64,8 +69,18 @@ settings! {
     SqlTimeoutS = "sql_timeout_s", Integer { default: 60, min: 1, max: 86_400 };
     /// Characters that a new password has to have.
     PasswordLengthMin = "password_length_min", Integer { default: 8, min: 1, max: 1_000 };
-    /// Milliseconds that a procedure in Lua may run without letting others run.
+    /// Milliseconds that Lua of a procedure or a role may run without letting others run.
     LuaBusyMaxMs = "lua_busy_max_ms", Integer { default: 200, min: 10, max: 60_000 };
+    /// Memory of all Lua on one instance, in MiB, above which roles get no work and are restarted.
+    LuaMemoryMaxMb = "lua_memory_max_mb", Integer { default: 768, min: 32, max: 1 << 20 };
+    /// Seconds that calls may go on in a version of a role that was replaced.
+    RoleDrainS = "role_drain_s", Integer { default: 30, min: 1, max: 3_600 };
+    /// Tasks whose `compute` runs at the same time on one instance.
+    TaskComputeMax = "task_compute_max", Integer { default: 64, min: 1, max: 500 };
+    /// Tasks that each replicaset shows for an hour after their end, beside those that it has to keep.
+    TaskHistoryMax = "task_history_max", Integer { default: 100_000, min: 1_000, max: 100_000_000 };
+    /// The share of `memtx_memory` that tasks may take, in percent.
+    TaskMemoryPercent = "task_memory_percent", Integer { default: 25, min: 1, max: 60 };
     /// Seconds after which a schema change that did not reach every replicaset is undone, unless it says otherwise.
     SchemaTimeoutS = "schema_timeout_s", Integer { default: 10, min: 1, max: 3_600 };
     /// Members of a replicaset, the master among them, that have to be in sync for it to take writes.

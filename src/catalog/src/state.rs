@@ -3,6 +3,7 @@
 use crate::access::Access;
 use crate::op::{decode, encode};
 use crate::placement::Placement;
+use crate::programs::Programs;
 use crate::schema::Schema;
 use crate::sequences::Sequences;
 use crate::settings::Settings;
@@ -37,6 +38,8 @@ pub struct State {
     pub sequences: Shared<Sequences>,
     #[serde(default, skip_serializing_if = "is_untouched")]
     pub access: Shared<Access>,
+    #[serde(default, skip_serializing_if = "has_none")]
+    pub programs: Shared<Programs>,
     /// What may be written to the log and to files.
     #[serde(default, skip_serializing_if = "Format::is_first")]
     pub format: Format,
@@ -44,6 +47,10 @@ pub struct State {
 
 fn is_untouched(access: &Shared<Access>) -> bool {
     access.is_untouched()
+}
+
+fn has_none(programs: &Shared<Programs>) -> bool {
+    programs.version == 0
 }
 
 impl State {
@@ -72,7 +79,8 @@ impl State {
     /// Errors: as `to_bytes`.
     pub fn digest(&self) -> Result<u64> {
         let sequences = Shared::new(self.sequences.without_positions());
-        let timeless = Self { index: 0, sequences, ..self.clone() };
+        let programs = Shared::new(self.programs.without_files());
+        let timeless = Self { index: 0, sequences, programs, ..self.clone() };
         Ok(xxh3_64(&timeless.to_bytes()?))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Only data and look-ups are here; `membership` and `mastership` change it.
 
-use model::{Code, Error, Format, InstanceName, RaftId, ReplicasetName, Result, TierName};
+use model::error::missing;
+use model::{Code, Format, InstanceName, RaftId, ReplicasetName, Result, TierName};
 use replication::History;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -198,6 +199,11 @@ impl Topology {
         self.tiers.get(name).ok_or_else(|| missing(Code::Config, "tier", name.as_str(), names))
     }
 
+    /// Whether an instance is online in this incarnation.
+    pub fn is_alive(&self, name: &InstanceName, incarnation: u64) -> bool {
+        self.instances.get(name).is_some_and(|instance| instance.is_online() && instance.incarnation == incarnation)
+    }
+
     pub fn instance_by_raft_id(&self, raft_id: RaftId) -> Option<&Instance> {
         self.instances.values().find(|instance| instance.raft_id == raft_id)
     }
@@ -256,14 +262,5 @@ impl Topology {
         let master = self.instances.get(record.master.as_ref()?)?;
         let (instance, incarnation) = (master.name.clone(), master.incarnation);
         Some(sharding::Tenure { instance, incarnation, master_term: record.master_term })
-    }
-}
-
-/// The error for a name that does not exist, with the nearest one that does.
-pub(crate) fn missing<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
-    let error = Error::new(code, format!("there is no {what} \"{name}\""));
-    match model::error::nearest(name, names) {
-        Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
-        None => error,
     }
 }

@@ -159,14 +159,10 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     pub fn run_alone(mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
         self.run_answered(Op::read(&mut Reader::new(bytes)), out);
-        let has_written = !self.writes.is_empty();
-        if let Err(unfinished) = self.finish() {
-            let error = match unfinished {
-                Unfinished::NotCommitted(error) => error,
-                Unfinished::NotSettled(error) => not_answered(&error, has_written),
-            };
+        let guard = self.guard;
+        if let Err(error) = self.commit() {
             out.truncate(start);
-            wire::write_refused(out, &error, self.version());
+            wire::write_refused(out, &error, guard.borrow().version());
         }
     }
 
@@ -175,22 +171,40 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     ///
     /// Errors: those of `run`; `Unknown` when it is not known whether the transaction is kept.
     pub fn run_steps(mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
+        let result = self.attempt(run);
+        let committed = self.commit();
+        result.and(committed)
+    }
+
+    /// The same as one part of a transaction that `commit` ends: a part that fails is undone alone.
+    ///
+    /// Errors: those of `run`.
+    pub fn attempt<R>(&mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<R>) -> Result<R> {
         self.begin()?;
-        let result = self.atomically(|batch| {
+        self.atomically(|batch| {
             run(&mut |operation, answer| {
                 let op = Op::read(&mut Reader::new(operation))?;
-                if op.verb == Verb::Transaction || batch.yields(op.table) {
+                if batch.yields(op.table) {
                     return Err(Error::internal("an operation that can not be part of a transaction"));
                 }
                 batch.run_one(op, answer)
             })
-        });
+        })
+    }
+
+    /// Errors: why nothing was kept; `Unknown` when that is not known.
+    pub fn commit(mut self) -> Result<()> {
         let has_written = !self.writes.is_empty();
-        match self.finish() {
-            Ok(()) => result,
-            Err(Unfinished::NotCommitted(error)) => result.and(Err(error)),
-            Err(Unfinished::NotSettled(error)) => result.and(Err(not_answered(&error, has_written))),
-        }
+        self.finish().map_err(|unfinished| match unfinished {
+            Unfinished::NotCommitted(error) => error,
+            Unfinished::NotSettled(error) => not_answered(&error, has_written),
+        })
+    }
+
+    /// Keeps nothing of the transaction.
+    pub fn abandon(mut self) {
+        self.store.rollback();
+        self.writes.iter().for_each(|bucket| self.guard.borrow_mut().end_write(*bucket));
     }
 
     /// Applies changes to a global table inside the caller's transaction, all or none; `changes` is the payload of

@@ -155,6 +155,12 @@ impl BucketGuard {
         matches!(self.state(bucket), BucketState::Active | BucketState::ReadOnly)
     }
 
+    /// Errors: those of `begin_write`.
+    pub fn check_write(&self, bucket: BucketId) -> Result<()> {
+        self.check_read(bucket, false)?;
+        if self.state(bucket) == BucketState::Active { Ok(()) } else { Err(self.locked(bucket)) }
+    }
+
     /// Checks a write to one bucket and counts it as in flight. Each success needs one `end_write`.
     ///
     /// Errors: `NoMaster`, `WrongBucket`, `BucketLocked`.

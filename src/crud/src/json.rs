@@ -1,6 +1,6 @@
-//! Maps and arrays that are sent for a JSON column, as the text that the column keeps.
+//! MessagePack as JSON text, and back.
 
-use model::msgpack::{DEPTH_MAX, Reader};
+use model::msgpack::{self, DEPTH_MAX, Reader};
 use model::{Code, Error, Result, Value};
 
 /// Consumes one object.
@@ -9,11 +9,66 @@ use model::{Code, Error, Result, Value};
 /// MessagePack.
 pub fn text_of(reader: &mut Reader<'_>) -> Result<String> {
     let mut out = String::new();
-    write(reader, 0, &mut out)?;
+    write(reader, 0, |reader, out| write_scalar(&reader.value()?, out), &mut out)?;
     Ok(out)
 }
 
-fn write(reader: &mut Reader<'_>, depth: usize, out: &mut String) -> Result<()> {
+/// The same for people to read: values that JSON has no form for become strings.
+pub fn shown(bytes: &[u8]) -> Result<String> {
+    let leaf = |reader: &mut Reader<'_>, out: &mut String| {
+        match reader.peek()? {
+            0xa0..=0xbf | 0xd9..=0xdb => push_string(&reader.str_lossy()?, out),
+            0xcf => out.push_str(&reader.uint()?.to_string()),
+            _ => {
+                let value = reader.value()?;
+                write_scalar(&value, out).unwrap_or_else(|_| push_string(&value.to_string(), out));
+            }
+        }
+        Ok(())
+    };
+    let mut out = String::new();
+    write(&mut Reader::new(bytes), 0, leaf, &mut out)?;
+    Ok(out)
+}
+
+/// Appends the MessagePack of a JSON text. On a worker thread: the parser recurses.
+///
+/// Errors: `WrongType`.
+pub fn pack(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    let value = serde_json::from_str(text).map_err(|error| Error::new(Code::WrongType, format!("no JSON: {error}")))?;
+    pack_value(&value, out);
+    Ok(())
+}
+
+fn pack_value(value: &serde_json::Value, out: &mut Vec<u8>) {
+    use serde_json::Value::{Array, Bool, Null, Number, Object, String};
+    match value {
+        Null => msgpack::write_nil(out),
+        Bool(flag) => msgpack::write_bool(out, *flag),
+        Number(number) => match (number.as_u64(), number.as_i64()) {
+            (Some(whole), _) => msgpack::write_uint(out, whole),
+            (_, Some(whole)) => msgpack::write_int(out, whole),
+            _ => msgpack::write_double(out, number.as_f64().unwrap_or(f64::NAN)),
+        },
+        String(text) => msgpack::write_str(out, text),
+        Array(items) => {
+            msgpack::write_array_len(out, items.len());
+            items.iter().for_each(|item| pack_value(item, out));
+        }
+        Object(members) => {
+            msgpack::write_map_len(out, members.len());
+            for (name, member) in members {
+                msgpack::write_str(out, name);
+                pack_value(member, out);
+            }
+        }
+    }
+}
+
+/// Writes a value that is no map and no array.
+type Leaf = fn(&mut Reader<'_>, &mut String) -> Result<()>;
+
+fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) -> Result<()> {
     if depth > DEPTH_MAX {
         return Err(Error::new(Code::LimitExceeded, format!("maps and arrays nest deeper than {DEPTH_MAX}")));
     }
@@ -26,7 +81,7 @@ fn write(reader: &mut Reader<'_>, depth: usize, out: &mut String) -> Result<()> 
                 }
                 write_name(reader, out)?;
                 out.push(':');
-                write(reader, depth + 1, out)?;
+                write(reader, depth + 1, leaf, out)?;
             }
             out.push('}');
         }
@@ -36,11 +91,11 @@ fn write(reader: &mut Reader<'_>, depth: usize, out: &mut String) -> Result<()> 
                 if at > 0 {
                     out.push(',');
                 }
-                write(reader, depth + 1, out)?;
+                write(reader, depth + 1, leaf, out)?;
             }
             out.push(']');
         }
-        _ => write_scalar(&reader.value()?, out)?,
+        _ => leaf(reader, out)?,
     }
     Ok(())
 }

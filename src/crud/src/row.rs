@@ -363,6 +363,33 @@ impl RowWriter<'_> {
         Ok(())
     }
 
+    /// The hashes of the sharding key, and of all values, in an array that is a primary key or a sharding key.
+    ///
+    /// Errors: as `key`; `ValueOutOfRange` when no row can have it.
+    pub fn hashes_of_key(&self, key: &[u8]) -> Result<(u64, u64)> {
+        let (layout, mut reader) = (self.layout, Reader::new(key));
+        let given = reader.array_len()?;
+        let columns = [&layout.table.primary_key, &layout.sharding].into_iter().find(|columns| columns.len() == given);
+        let columns = columns.ok_or_else(|| self.wrong_key_width(given))?;
+        let mut stored = Vec::with_capacity(key.len() + 16);
+        msgpack::write_array_len(&mut stored, given);
+        for &position in columns {
+            if reader.take_nil() {
+                return Err(self.null_violation(position));
+            }
+            if write_searched(layout, position, &mut reader, &mut stored)?.is_ne() {
+                return Err(of_column(layout, position, Error::new(Code::ValueOutOfRange, "it can not hold this key")));
+            }
+        }
+        let hash = |of: &[usize]| -> Result<u64> {
+            let mut hasher = sharding::KeyHasher::default();
+            let value = |column| crate::compare::field_of(&stored, columns.iter().position(|given| given == column)?);
+            of.iter().filter_map(value).try_for_each(|value| hasher.push_raw(&mut Reader::new(value)))?;
+            Ok(hasher.finish())
+        };
+        Ok((hash(&layout.sharding)?, hash(columns)?))
+    }
+
     /// The bucket of a sharding key's stored values, in the order of the sharding key.
     ///
     /// Errors: `Argument` for broken bytes.

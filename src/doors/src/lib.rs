@@ -2,7 +2,7 @@
 //!
 //! For a function made with `language = 'C'` Tarantool loads a private copy of the named library, with statics of its
 //! own. So this library holds nothing else. It is installed once for each package (`picodata.so`, `picodata/crud.so`,
-//! `picodata/peer.so`); a trampoline learns its package from the name of the file it was loaded from, asks the core
+//! and so on); a trampoline learns its package from the name of the file it was loaded from, asks the core
 //! that `require('picodata')` loaded for the function `package.symbol`, remembers it and calls it.
 //!
 //! Nothing here allocates or panics.
@@ -71,7 +71,7 @@ macro_rules! doors {
 // picodata.*
 doors! {
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
-    set_setting settings cancel options backup
+    set_setting settings cancel options backup set_labels
 }
 
 // picodata.crud.*
@@ -82,12 +82,18 @@ doors! {
     update get delete select count len min max truncate cut_rows
 }
 
+// picodata.role.*, picodata.task.*, picodata.schedule.*, but for the names above
+doors! {
+    deploy configure rollback drop submit run wait retry claim extend finish fail set_queue pause resume set
+}
+
 // picodata.peer.*
 doors! {
     discover join raft propose report table_exists catch_up
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     move_pull move_release access access_applied schema_applied script lua
+    tasks task_end task_offer roles_applied role_call
 }
 
 /// What `require('picodata')` runs: the facade, a Lua file under another name. It can not be found as `picodata`

@@ -73,6 +73,12 @@ codes! {
     InUse = 20113, "IN_USE", false;
     /// There is no user or role of this name.
     NoSuchRole = 20114, "NO_SUCH_ROLE", false;
+    /// There is no task, queue or schedule of this id or name.
+    NoSuchTask = 20115, "NO_SUCH_TASK", false;
+    /// The idempotency key is that of a task with another handler or other arguments.
+    IdempotencyMismatch = 20116, "IDEMPOTENCY_MISMATCH", false;
+    /// The task was given to another worker since, or cancelled.
+    StaleToken = 20117, "STALE_TOKEN", false;
 
     /// A setting's limit on rows, memory, time or depth was passed.
     LimitExceeded = 20200, "LIMIT_EXCEEDED", false;
@@ -81,6 +87,8 @@ codes! {
     /// It is not known whether the write happened: read before trying again.
     Unknown = 20202, "UNKNOWN", false;
     Cancelled = 20203, "CANCELLED", false;
+    /// A replicaset has no room for another task.
+    QueueFull = 20204, "QUEUE_FULL", true;
 
     /// The compare-and-swap of a change lost against another change.
     Conflict = 20300, "CONFLICT", true;
@@ -113,6 +121,8 @@ codes! {
     Corrupted = 20401, "CORRUPTED", false;
     /// A procedure that the user wrote raised an error.
     Procedure = 20402, "PROCEDURE", false;
+    /// A role could not be loaded, migrated or started; the message names instance and step.
+    RoleFailed = 20403, "ROLE_FAILED", false;
 }
 
 /// What joins a hint to its message where only one text fits.
@@ -143,6 +153,11 @@ impl Error {
 
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(Code::Internal, message)
+    }
+
+    /// The same with what it is about in front of the message.
+    pub fn about(self, subject: impl fmt::Display) -> Self {
+        Self { message: format!("{subject}: {}", self.message), ..self }
     }
 
     pub fn number(&self) -> u32 {
@@ -190,6 +205,15 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+/// The error for a name that does not exist, with the nearest one that does.
+pub fn missing<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
+    let error = Error::new(code, format!("there is no {what} \"{name}\""));
+    match nearest(name, names) {
+        Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
+        None => error,
+    }
+}
 
 /// The candidate closest to `name`, if one is close enough to be meant: for hints like `did you mean "price"?`.
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

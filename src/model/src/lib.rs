@@ -12,6 +12,7 @@ pub mod format;
 pub mod ids;
 pub mod json;
 pub mod msgpack;
+pub mod options;
 pub mod program;
 pub mod routine;
 pub mod schema;

@@ -194,7 +194,8 @@ impl<'a> Reader<'a> {
         self.str_bytes().map(String::from_utf8_lossy)
     }
 
-    fn str_bytes(&mut self) -> Result<&'a [u8]> {
+    /// A string that need not be UTF-8, as Lua has them.
+    pub fn str_bytes(&mut self) -> Result<&'a [u8]> {
         let len = match self.u8()? {
             marker @ 0xa0..=0xbf => usize::from(marker & 31),
             0xd9 => self.len8()?,

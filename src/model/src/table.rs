@@ -200,12 +200,30 @@ pub struct Table {
 /// The hidden primary key of a table that was made without one.
 pub const ROW_ID: &str = "_pico_row_id";
 
+/// The sharded table in which picodata keeps tasks, and the view through which users read and submit them.
+pub const TASK_ROWS: &str = "_pico_task_row";
+pub const TASKS: &str = "_pico_task";
+
 /// Bounds on definitions, so that no statement makes the catalog grow without limit.
 pub const COLUMNS_MAX: usize = 1600;
 pub const NAME_BYTES_MAX: usize = 255;
 pub const CHECKS_MAX: usize = 100;
 
 impl Table {
+    /// Whether only picodata itself writes the table: users do not see it.
+    pub fn is_internal(&self) -> bool {
+        self.name == TASK_ROWS
+    }
+
+    /// Errors: `AccessDenied` for an internal table.
+    pub fn check_public(&self) -> Result<()> {
+        if !self.is_internal() {
+            return Ok(());
+        }
+        let error = Error::new(Code::AccessDenied, format!("table \"{}\" is the system's own", self.name));
+        Err(error.with_hint(format!("use {TASKS} and picodata.task")))
+    }
+
     pub fn is_global(&self) -> bool {
         self.distribution == Distribution::Global
     }

@@ -12,8 +12,11 @@ use crate::moving;
 use crate::node;
 use crate::query;
 use crate::replication;
+use crate::roles;
+use crate::router;
 use crate::start;
 use crate::storage;
+use crate::tasks;
 
 /// With what each asks of its caller; see `access`.
 const FOR_USERS: &[(&str, Handler, Admission)] = &[
@@ -56,8 +59,30 @@ const FOR_USERS: &[(&str, Handler, Admission)] = &[
     ("picodata.crud.len", crud::select::len, access::by_names),
     ("picodata.crud.cut_rows", crud::select::cut_rows, access::all),
     ("picodata.crud.truncate", crud::call::truncate, access::by_names),
-    ("picodata.call", query::call::serve, access::by_names),
+    ("picodata.call", roles::call::serve_at_key, access::by_names),
     ("picodata.bucket_id", crud::call::bucket_id, access::all),
+    ("picodata.set_labels", roles::labels::serve, access::operator),
+    ("picodata.role.deploy", roles::admin::serve_deploy, access::admin),
+    ("picodata.role.configure", roles::admin::serve_configure, access::admin),
+    ("picodata.role.rollback", roles::admin::serve_rollback, access::operator),
+    ("picodata.role.drop", roles::admin::serve_drop, access::admin),
+    ("picodata.role.status", roles::status::serve, access::all),
+    ("picodata.role.call", roles::call::serve, access::by_names),
+    ("picodata.task.submit", tasks::functions::submit, access::by_names),
+    ("picodata.task.run", tasks::functions::run, access::by_names),
+    ("picodata.task.get", tasks::functions::get, access::by_names),
+    ("picodata.task.wait", tasks::functions::wait, access::by_names),
+    ("picodata.task.cancel", tasks::functions::cancel, access::by_names),
+    ("picodata.task.retry", tasks::functions::retry, access::operator),
+    ("picodata.task.claim", tasks::functions::claim, access::by_names),
+    ("picodata.task.extend", tasks::functions::extend, access::by_names),
+    ("picodata.task.finish", tasks::functions::finish, access::by_names),
+    ("picodata.task.fail", tasks::functions::fail, access::by_names),
+    ("picodata.task.set_queue", tasks::admin::set_queue, access::operator),
+    ("picodata.task.pause", tasks::admin::pause, access::operator),
+    ("picodata.task.resume", tasks::admin::resume, access::operator),
+    ("picodata.schedule.set", tasks::admin::set_schedule, access::operator),
+    ("picodata.schedule.drop", tasks::admin::drop_schedule, access::operator),
 ];
 
 const FOR_INSTANCES: &[(&str, Handler)] = &[
@@ -67,6 +92,11 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (admin::recover::LOG_DOOR, admin::recover::serve_log),
     (governor::report::DOOR, governor::report::serve),
     (governor::SCHEMA_DOOR, governor::serve_apply_schema),
+    (router::tasks::DOOR, tasks::requests::serve),
+    (tasks::waiting::END_DOOR, tasks::waiting::serve_end),
+    (tasks::waiting::OFFER_DOOR, tasks::waiting::serve_offer),
+    (roles::APPLIED_DOOR, roles::serve_applied),
+    (roles::call::DOOR, roles::call::serve_peer),
     (query::running::LIST_DOOR, query::running::serve_peer_list),
     (query::running::CANCEL_DOOR, query::running::serve_peer_cancel),
     (query::fragments::DOOR, query::fragments::serve),

@@ -9,6 +9,8 @@
 //! | `governor` | on the Raft leader: collects reports, plans, carries out; this instance's own report |
 //! | `mastership` | master or replica, as the catalog says, and what follows from it |
 //! | `admin` | status, settings, expel, switchover, recover, tables without SQL, the end of the process |
+//! | `tasks` | `picodata.task.*`, schedules, and what masters do with them |
+//! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
 //! | `schema` | spaces and indexes follow the catalog; rows of global tables |
@@ -38,10 +40,12 @@ mod net;
 mod node;
 mod query;
 mod replication;
+mod roles;
 mod router;
 mod schema;
 mod start;
 mod storage;
+mod tasks;
 
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
@@ -66,6 +70,11 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"index_begins", storage::undo::index_begins),
                 (c"execute", query::execute::execute),
                 (c"atomic", crud::atomic::atomic),
+                (c"call_in_task", crud::atomic::call_in_task),
+                (c"check_outside_of_task", crud::atomic::check_outside_of_task),
+                (c"group", roles::loaded::group),
+                (c"supervise", roles::loaded::supervise),
+                (c"fiber_failed", roles::loaded::fiber_failed),
                 (c"check_login", access::logins::check_login),
                 (c"note_login", access::logins::note_login),
                 (c"shut_down", shut_down),
@@ -82,7 +91,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
 unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
     let _ = host::guard::contain(|| {
         admin::shutdown::hand_over();
-        Ok(())
+        roles::shut_down()
     });
     let _ = host::guard::contain(|| {
         bridge::shut_down();

@@ -434,6 +434,12 @@ pub trait Cluster: Send + Sync + 'static {
         Err(for_queries_only())
     }
 
+    /// The same with tasks, each as the MessagePack options of `picodata.task.submit`, which exist if it commits. Also
+    /// returns their ids.
+    async fn submit(&self, _: Vec<Operation>, _tasks: Vec<Vec<u8>>, _: Instant) -> Result<(Vec<u8>, Vec<String>)> {
+        Err(for_queries_only())
+    }
+
     /// Carries out a schema change; returns when every online instance has it.
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()>;
 

@@ -5,13 +5,15 @@ use crate::{Finding, Source};
 const MODULE: &str = "src/module/src/";
 
 /// From the top to the bottom; `src/module/src/lib.rs` says what each is for.
-const LAYERS: [&str; 19] = [
+const LAYERS: [&str; 21] = [
     "lib",
     "functions",
     "start",
     "governor",
     "mastership",
     "admin",
+    "tasks",
+    "roles",
     "query",
     "crud",
     "schema",

@@ -35,7 +35,13 @@ impl State {
             let table = |name: &String| Target::Table(name.clone());
             let all: Vec<Target> = match target {
                 Target::Database => continue,
-                Target::AllTables => self.schema.tables.keys().chain(self.schema.views.keys()).map(table).collect(),
+                Target::AllTables => self
+                    .schema
+                    .public_tables()
+                    .map(|table| &table.name)
+                    .chain(self.schema.views.keys())
+                    .map(table)
+                    .collect(),
                 Target::AllRoutines => self.schema.routines.keys().cloned().map(Target::Routine).collect(),
                 Target::AllSequences => self.sequences.named.keys().cloned().map(Target::Sequence).collect(),
                 one => vec![one.clone()],
@@ -144,6 +150,10 @@ impl State {
             return Err(Error::new(Code::AccessDenied, message));
         }
         let objects: BTreeSet<Object> = objects.into_iter().collect();
+        if objects.iter().any(|object| matches!(object, Object::Program(_))) {
+            let error = Error::new(Code::InvalidStatement, "the functions of roles belong to admin");
+            return Err(error.with_hint("GRANT EXECUTE on them instead"));
+        }
         if let Some(owner) = access.identity(new) {
             let given = self.schema.routines.values().filter(|routine| objects.contains(&Object::Routine(routine.id)));
             given.into_iter().try_for_each(|routine| may_own(&owner, routine))?;
@@ -195,6 +205,7 @@ impl State {
                 Some(routine) => format!("{} \"{}\"", routine.kind, routine.name),
                 None => format!("routine {id}"),
             },
+            Object::Program(name) => format!("function \"{name}\""),
             Object::Schema => "schema public".into(),
         }
     }
@@ -209,7 +220,7 @@ impl State {
                 found.map(|(name, _)| Target::Sequence(name.clone()))
             }
             Object::Routine(id) => self.schema.routine_by_id(*id).map(|routine| Target::Routine(routine.name.clone())),
-            Object::Schema => None,
+            Object::Schema | Object::Program(_) => None,
         };
         self.access
             .owners

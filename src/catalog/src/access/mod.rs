@@ -32,6 +32,8 @@ pub enum Object {
     Sequence(SequenceId),
     Schema,
     Routine(RoutineId),
+    /// A function or task of a role, such as `shop.total`.
+    Program(String),
 }
 
 /// What one grantor gave to one role.
@@ -123,7 +125,7 @@ impl Access {
     pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
         let names = self.names.keys().map(String::as_str);
         let found = self.names.get(name).and_then(|id| self.roles.get(id));
-        found.ok_or_else(|| crate::topology::missing(Code::NoSuchRole, "user or role", name, names))
+        found.ok_or_else(|| model::error::missing(Code::NoSuchRole, "user or role", name, names))
     }
 
     /// The role's name, for messages; roles that are gone have none.
@@ -246,7 +248,7 @@ impl State {
         match target {
             Target::Table(name) if self.schema.views.contains_key(name) => Ok(Object::View(name.clone())),
             Target::Table(name) => match self.schema.table(name) {
-                Ok(table) => Ok(Object::Table(table.id)),
+                Ok(table) => table.check_public().map(|()| Object::Table(table.id)),
                 Err(_) if self.sequences.named.contains_key(name) => {
                     let message = format!("\"{name}\" is a sequence");
                     Err(Error::new(Code::InvalidStatement, message).with_hint("write SEQUENCE in front of its name"))
@@ -256,8 +258,9 @@ impl State {
             Target::Sequence(name) => {
                 let names = self.sequences.named.keys().map(String::as_str);
                 let found = self.sequences.named.get(name).map(|id| Object::Sequence(*id));
-                found.ok_or_else(|| crate::topology::missing(Code::NoSuchTable, "sequence", name, names))
+                found.ok_or_else(|| model::error::missing(Code::NoSuchTable, "sequence", name, names))
             }
+            Target::Routine(name) if self.programs.exports(name) => Ok(Object::Program(name.clone())),
             Target::Routine(name) => self.schema.routine(name).map(|routine| Object::Routine(routine.id)),
             Target::Schema => Ok(Object::Schema),
             other => Err(Error::internal(format!("{other} is no single object"))),
@@ -324,6 +327,7 @@ impl State {
     ///
     /// Errors: `AccessDenied`.
     pub fn judge_table(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
+        table.check_public()?;
         let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
         if lacking.is_empty() { Ok(()) } else { Err(self.denied(by, lacking, &Target::Table(table.name.clone()))) }
     }
@@ -334,10 +338,23 @@ impl State {
         let on = match on {
             Target::Table(name) => quoted(name),
             Target::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
+            Target::Routine(name) if self.programs.exports(name) => {
+                format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
+            }
             Target::Routine(name) => format!("ROUTINE {}", quoted(name)),
             other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
         };
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))
+    }
+
+    /// Whether a user may call a function of a role or a procedure, or submit it as a task.
+    ///
+    /// Errors: `AccessDenied`, `NoSuchFunction`.
+    pub fn judge_execute(&self, by: RoleId, name: &str) -> Result<()> {
+        if by == ADMIN {
+            return Ok(());
+        }
+        self.judge(&self.asker(by)?, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])
     }
 
     /// The name of the role that owns a routine.
@@ -350,6 +367,12 @@ impl State {
     ///
     /// Errors: `AccessDenied`.
     pub(crate) fn authorise_schema(&self, by: RoleId, change: &SchemaChange) -> Result<()> {
+        if let SchemaChange::CreateRoutine { routine: Routine { name, .. }, .. }
+        | SchemaChange::RenameRoutine { to: name, .. } = change
+            && self.programs.role_of(name).is_some()
+        {
+            return Err(Error::new(Code::AlreadyExists, format!("the name \"{name}\" belongs to a role")));
+        }
         if let SchemaChange::CreateRoutine { routine, .. } = change {
             // One that is replaced keeps its owner.
             let known = self.schema.routines.get(&routine.name);
@@ -411,7 +434,7 @@ impl State {
     /// Who asks for a change, by the rights at its place in the log.
     ///
     /// Errors: `AccessDenied` when the role is gone.
-    pub(crate) fn asker(&self, by: RoleId) -> Result<Identity> {
+    pub fn asker(&self, by: RoleId) -> Result<Identity> {
         let gone = || Error::new(Code::AccessDenied, "the user was dropped");
         self.access.identity(by).ok_or_else(gone)
     }

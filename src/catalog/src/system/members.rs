@@ -20,13 +20,14 @@ pub const TABLES: &[SystemTable] = &[
             ("state", TEXT),
             ("is_master", BOOLEAN),
             ("is_leaving", BOOLEAN),
+            ("labels", TEXT),
         ],
         |state, _| {
             let is_master = |name: &InstanceName, replicaset: &ReplicasetName| {
                 state.topology.replicasets.get(replicaset).is_some_and(|record| record.master.as_ref() == Some(name))
             };
             let row = |instance: &crate::topology::Instance| {
-                let domain = instance.failure_domain.iter().map(|(level, name)| format!("{level}={name}"));
+                let pair = |(name, value): (&String, &String)| format!("{name}={value}");
                 vec![
                     text(&instance.name),
                     number(instance.raft_id),
@@ -34,10 +35,11 @@ pub const TABLES: &[SystemTable] = &[
                     text(&instance.replicaset),
                     text(&instance.tier),
                     text(&instance.address),
-                    list(domain),
+                    list(instance.failure_domain.iter().map(pair)),
                     text(instance.state.name()),
                     Value::Boolean(is_master(&instance.name, &instance.replicaset)),
                     Value::Boolean(instance.expelling),
+                    list(state.programs.labels.get(&instance.name).into_iter().flatten().map(pair)),
                 ]
             };
             state.topology.instances.values().map(row).collect()

@@ -4,6 +4,7 @@
 mod information;
 mod members;
 mod objects;
+mod programs;
 mod roles;
 #[cfg(test)]
 mod tests;
@@ -57,7 +58,12 @@ pub const QUERIES: SystemTable = SystemTable::own(
 
 /// The tables whose rows come from the catalog.
 pub fn all() -> impl Iterator<Item = &'static SystemTable> {
-    members::TABLES.iter().chain(objects::TABLES).chain(roles::TABLES).chain(information::TABLES)
+    members::TABLES
+        .iter()
+        .chain(objects::TABLES)
+        .chain(roles::TABLES)
+        .chain(programs::TABLES)
+        .chain(information::TABLES)
 }
 
 impl State {

@@ -153,7 +153,7 @@ pub const TABLES: &[SystemTable] = &[
 ];
 
 pub(super) fn tables(state: &State) -> impl Iterator<Item = &Table> {
-    state.schema.tables.values().map(|table| &**table).filter(|table| table.state == TableState::Operable)
+    state.schema.public_tables().filter(|table| table.state == TableState::Operable)
 }
 
 /// The comment on a table, or on the column at `place` - 1.

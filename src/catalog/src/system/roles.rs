@@ -109,6 +109,7 @@ impl<'a> Names<'a> {
             Object::View(name) => ("view", name),
             Object::Sequence(id) => ("sequence", self.sequences.get(id).copied().unwrap_or_default()),
             Object::Routine(id) => ("routine", self.routines.get(id).copied().unwrap_or_default()),
+            Object::Program(name) => ("routine", name),
             Object::Schema => ("schema", "public"),
         }
     }

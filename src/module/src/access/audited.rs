@@ -3,6 +3,7 @@
 use crate::host::{audit, door, session};
 use catalog::State;
 use model::msgpack::Reader;
+use model::options::{entries, items};
 use model::{Audited, RoleId};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -43,6 +44,13 @@ fn observe(function: &'static str, args: &[u8]) {
         }
         // A table, a key and a mode stand before it.
         Some("call") => (None, ("called", text_at(args, 3).into())),
+        Some("role.call") => (None, ("called", first.into())),
+        Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task").into())),
+        Some("task.claim") => (Some(false), ("queue", option_at(args, "queue").into())),
+        // A token begins with the id of its task; the rest is secret.
+        Some(name @ ("task.get" | "task.wait" | "task.cancel" | "task.retry" | "task.finish" | "task.fail")) => {
+            (Some(matches!(name, "task.get" | "task.wait")), ("id", first.get(..32).unwrap_or_default().into()))
+        }
         Some(name) if name.starts_with("crud.") && name != "crud.cut_rows" => (Some(false), ("table", first.into())),
         // What changes the cluster is in the audit as a change.
         _ => return,
@@ -57,6 +65,13 @@ fn text_at(args: &[u8], at: usize) -> &str {
     let mut reader = Reader::new(args);
     let is_there = reader.array_len().is_ok_and(|count| count > at) && (0..at).all(|_| reader.skip().is_ok());
     if is_there { reader.str().unwrap_or_default() } else { "" }
+}
+
+/// An option in the first argument, if it is a text.
+fn option_at<'a>(args: &'a [u8], name: &str) -> &'a str {
+    let options = items(args).ok().and_then(|args| entries(args.first()?).ok()).unwrap_or_default();
+    let value = options.into_iter().find(|(given, _)| *given == name);
+    value.and_then(|(_, value)| Reader::new(value).str().ok()).unwrap_or_default()
 }
 
 /// Whether a statement reads only, by its first word; None where that does not say it.

@@ -1,5 +1,5 @@
 -- Tarantool's users and their grants, as the catalog wants them. `users` is {{id, name, hash}, ...}, and `functions`
--- has the names of what they may call.
+-- has the names of what they may call: among them those `of_roles`. `natives` are the functions in C that tasks use.
 
 local logins = {}
 
@@ -106,10 +106,43 @@ local function write_user(id, name, hash, functions)
     end
 end
 
+--- The body of a function that lets clients call one of a role by its name.
+local STUB = "function(...) return require('picodata.facade').role.call(%q, {...}) end"
+
+local function drop_function(func)
+    for _, right in ipairs(box.space._priv.index.object:select({'function', func.id})) do
+        box.space._priv:delete({right.grantee, 'function', func.id})
+    end
+    box.space._func:delete(func.id)
+end
+
+--- Makes the functions of roles known to Tarantool, and forgets those that are gone.
+local function set_functions(of_roles, natives)
+    local lacking = {}
+    for _, name in ipairs(of_roles) do
+        lacking[name] = true
+    end
+    for _, func in ipairs(box.space._func:select()) do
+        local is_stub = func.body == STUB:format(func.name)
+        if is_stub and lacking[func.name] then
+            lacking[func.name] = nil
+        elseif is_stub or lacking[func.name] then
+            -- One that was made by hand must not stay: all users are about to be let in.
+            box.atomic(drop_function, func)
+        end
+    end
+    for name in pairs(lacking) do
+        box.schema.func.create(name, {body = STUB:format(name), setuid = true})
+    end
+    for _, name in ipairs(natives) do
+        box.schema.func.create(name, {language = 'C', if_not_exists = true})
+    end
+end
+
 --- Makes Tarantool's users those of the catalog: {{id, name, hash}, ...}. Those that were made by hand stay. One that
 --- Tarantool refuses keeps none of the others back.
-function logins.set_users(users, functions)
-    local wanted, failure = {}, nil
+function logins.set_users(users, functions, of_roles, natives)
+    local wanted, failure = {}, select(2, pcall(set_functions, of_roles, natives))
     local function try(user, change, ...)
         local is_done, reason = pcall(box.atomic, change, ...)
         if not is_done then
@@ -148,12 +181,18 @@ end
 local USERS_MAX = 32
 
 --- Whether these users are here as they should be, and no others of the cluster. Without room some can not be.
-function logins.has_users(users)
+function logins.has_users(users, _, of_roles, natives)
+    for _, name in require('fun').chain(of_roles, natives) do
+        if box.space._func.index.name:get(name) == nil then
+            return false
+        end
+    end
     local is_full, count = box.space._user:count() >= USERS_MAX, 0
     for _, user in ipairs(users) do
         local known = box.space._user:get(user[1])
         if known == nil and not is_full or known ~= nil
-            and (known.name ~= user[2] or known.auth['chap-sha1'] ~= user[3]) then
+            and (known.name ~= user[2] or known.auth['chap-sha1'] ~= user[3]
+                or #compare_rights(user[1], of_roles) > 0) then
             return false
         end
         count = count + ((user[1] == ADMIN_ID or known == nil) and 0 or 1)

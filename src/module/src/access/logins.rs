@@ -105,11 +105,15 @@ pub fn made_by_hand() -> Result<Vec<String>> {
 
 fn users_and_functions(state: &State) -> Vec<u8> {
     let mut args = Vec::new();
-    write_array_len(&mut args, 2);
+    write_array_len(&mut args, 4);
     write_users(state, &mut args);
-    let names: Vec<&str> = door::names().into_iter().filter(|name| door::is_for_users(name)).collect();
-    write_array_len(&mut args, names.len());
-    names.iter().for_each(|name| write_str(&mut args, name));
+    let of_roles = state.programs.functions();
+    let mut all = of_roles.clone();
+    all.extend(door::names().into_iter().filter(|name| door::is_for_users(name)));
+    for names in [all, of_roles, state.programs.natives()] {
+        write_array_len(&mut args, names.len());
+        names.iter().for_each(|name| write_str(&mut args, name));
+    }
     args
 }
 
@@ -172,9 +176,7 @@ pub fn await_in_place(node: &Node, deadline: Deadline) -> Result<()> {
         if SEEN.get() == version || !has_master(node, &state) {
             return Some(());
         }
-        let mut args = Vec::new();
-        write_array_len(&mut args, 1);
-        write_users(&state, &mut args);
+        let args = users_and_functions(&state);
         let are_there = setup::call_in(&LUA, "has_users", &args).and_then(|answer| Reader::new(&answer).bool());
         are_there.unwrap_or(false).then(|| SEEN.set(version))
     })

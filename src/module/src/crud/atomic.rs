@@ -1,15 +1,17 @@
-//! `picodata.atomic(function)`: what the function does with single rows is one transaction of this replicaset.
+//! `picodata.atomic(function)`: what the function does with single rows is one transaction of this replicaset. The
+//! handler of a task runs in the same way, within one bucket.
 
-use crate::host::lua::around_function;
-use crate::host::{door, fiber};
+use crate::host::lua::{answer_bytes, around_function, bytes_arg};
+use crate::host::{door, fiber, txn};
 use crate::storage;
 use crud::batch::Steps;
-use model::{Code, Engine, Error, Result, Rights, Table};
+use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::ptr::NonNull;
 use std::rc::Rc;
+use tasks::Task;
 use tlua::ffi::lua_State;
 
 /// What may be called within a transaction.
@@ -25,6 +27,9 @@ const FUNCTIONS: [&str; 10] = [
     "picodata.crud.delete",
     "picodata.bucket_id",
 ];
+/// And within that of a task.
+const FUNCTIONS_OF_TASKS: [&str; 3] = ["picodata.crud.select", "picodata.sql", "picodata.task.submit"];
+const FOLLOW_UPS_MAX: usize = 1_000;
 const HINT: &str = "it takes picodata.crud's functions for one row, and nothing that waits";
 
 /// A transaction whose function runs.
@@ -33,6 +38,13 @@ struct Running {
     steps: Cell<Option<NonNull<Steps<'static>>>>,
     /// Why it can not be kept, whatever the function does about it.
     broken: RefCell<Option<Error>>,
+    task: Option<TaskScope>,
+}
+
+struct TaskScope {
+    /// None for a task without a key.
+    bucket: Option<BucketId>,
+    follow_ups: RefCell<Vec<Task>>,
 }
 
 impl Running {
@@ -78,18 +90,22 @@ pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
 ///
 /// Errors: why nothing was kept; `Unknown` when that is not known.
 fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
-    if running().is_some() {
-        return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic"));
+    let mut body = || if body() { Ok(()) } else { Err(Error::new(Code::Procedure, "picodata.atomic raised an error")) };
+    match running() {
+        // That is one transaction already.
+        Some(running) if running.task.is_some() => return body().map_err(|error| running.breaks(error)),
+        Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
+        None => {}
     }
-    let ended = storage::get()?.run_steps(|steps| within(steps, body));
-    ended.map_err(|error| match error.message.contains("aborted by a fiber yield") {
+    let ended = storage::get()?.run_steps(|steps| within(steps, None, body)?.0);
+    ended.map_err(|error| match txn::has_yielded(&error) {
         true => Error::new(Code::InvalidStatement, "the function of picodata.atomic waited, so nothing of it was kept")
             .with_hint(HINT),
         false => error,
     })
 }
 
-fn within(steps: &mut Steps<'_>, body: &mut dyn FnMut() -> bool) -> Result<()> {
+fn within<T>(steps: &mut Steps<'_>, task: Option<TaskScope>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
     struct Ends(usize);
     impl Drop for Ends {
         fn drop(&mut self) {
@@ -99,16 +115,80 @@ fn within(steps: &mut Steps<'_>, body: &mut dyn FnMut() -> bool) -> Result<()> {
     // SAFETY: only the lifetime changes. `Ends` takes the pointer back before `steps` ends, and only this fiber uses it,
     // in calls that `body` makes.
     let steps = unsafe { std::mem::transmute::<NonNull<Steps<'_>>, NonNull<Steps<'static>>>(NonNull::from(steps)) };
-    let running = Rc::new(Running { steps: Cell::new(Some(steps)), broken: RefCell::new(None) });
+    let running = Rc::new(Running { steps: Cell::new(Some(steps)), broken: RefCell::new(None), task });
     let ends = Ends(fiber::id());
     set(ends.0, Some(Rc::clone(&running)));
-    let has_returned = body();
+    let result = body();
     drop(ends);
-    match running.broken.take() {
-        Some(error) => Err(error),
-        None if has_returned => Ok(()),
-        None => Err(Error::internal("the function raised an error")),
+    let follow_ups = running.task.as_ref().map_or_else(Vec::new, |task| task.follow_ups.take());
+    running.broken.take().map_or(Ok((result, follow_ups)), Err)
+}
+
+/// Runs the handler of a task in this bucket; returns its result, and the tasks that it has submitted.
+///
+/// Errors: what it did that a handler must not, whether or not it took notice.
+pub fn handle<T>(steps: &mut Steps<'_>, bucket: Option<BucketId>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
+    within(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
+}
+
+#[inline]
+pub fn is_in_task() -> bool {
+    running().is_some_and(|running| running.task.is_some())
+}
+
+/// Has a task submitted when the running handler returns. Errors: `LimitExceeded`.
+pub fn follow_up(task: Task) -> Result<()> {
+    let running = running();
+    let scope = running.as_ref().and_then(|running| running.task.as_ref());
+    let mut follow_ups = scope.ok_or_else(|| Error::internal("no handler is running"))?.follow_ups.borrow_mut();
+    if follow_ups.len() >= FOLLOW_UPS_MAX {
+        let error = Error::new(Code::LimitExceeded, format!("a task has {FOLLOW_UPS_MAX} follow-ups at most"));
+        return Err(error.with_hint("let the last one submit the next ones"));
     }
+    follow_ups.push(task);
+    Ok(())
+}
+
+/// The error of a handler that does what is no part of a transaction.
+pub fn not_in_task(what: &str) -> Error {
+    Error::new(Code::InvalidStatement, format!("{what} within the transaction of a task, so nothing of it was kept"))
+        .with_hint("do that in the task's `compute`, and write its result in `apply`")
+}
+
+/// `core.check_outside_of_task(name)`: raises within a handler, which calls the function of this name.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn check_outside_of_task(l: *mut lua_State) -> c_int {
+    // SAFETY: the string is the first argument and stays on the stack until this function returns.
+    unsafe {
+        answer_bytes(l, || {
+            let Some(running) = running().filter(|running| running.task.is_some()) else { return Ok(Vec::new()) };
+            let name = String::from_utf8_lossy(bytes_arg(l, 1).unwrap_or_default());
+            Err(running.breaks(not_in_task(&format!("{name} was called"))))
+        })
+    }
+}
+
+/// `core.call_in_task`: as `core.call`, but only within a handler.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn call_in_task(l: *mut lua_State) -> c_int {
+    let is_over = || Err(Error::new(Code::InvalidStatement, "tx was used outside of the handler that it was given to"));
+    // SAFETY: `l` comes from Lua.
+    unsafe { if is_in_task() { crate::host::lua::call(l) } else { answer_bytes(l, is_over) } }
+}
+
+/// Errors: `InvalidStatement` when a handler is running, and this is not the bucket of its task: it may be on the same
+/// replicaset today, but not after the next move.
+#[inline]
+pub fn check_bucket(table: &Table, bucket: BucketId) -> Result<()> {
+    let is_other = |running: &Rc<Running>| running.task.as_ref().is_some_and(|task| task.bucket != Some(bucket));
+    let Some(running) = running().filter(|running| is_other(running) && !table.is_global()) else { return Ok(()) };
+    let message = format!("a row of table \"{}\" is not in the bucket of the task's key", table.name);
+    let hint = "submit the task with `table` and `key`; reach other keys by follow-ups, with tx.submit";
+    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }
 
 /// Runs an operation within the running fiber's transaction; None when it has none.
@@ -130,6 +210,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
         (_, None) => Err(Error::new(Code::InvalidStatement, "a trigger can not write within picodata.atomic")),
     };
     Some(result.map(|()| answer).map_err(|error| match error.code {
+        Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.breaks(error),
         Code::WrongBucket | Code::NoMaster => {
             let message = format!("a row of table \"{}\" is not on this replicaset, so nothing was kept", table.name);
             let hint = "have the procedure run where its rows are: ON TABLE name (parameters with the sharding key)";
@@ -142,6 +223,10 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
 /// Errors: `InvalidStatement` for a function that can not be part of the running fiber's transaction, if it has one.
 fn admits(function: &str) -> Result<()> {
     let Some(running) = running().filter(|_| !FUNCTIONS.contains(&function)) else { return Ok(()) };
+    if running.task.is_some() {
+        let refused = || running.breaks(not_in_task(&format!("{function} was called")));
+        return if FUNCTIONS_OF_TASKS.contains(&function) { Ok(()) } else { Err(refused()) };
+    }
     let message = format!("{function} can not be called within picodata.atomic");
     Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(HINT)))
 }
@@ -157,6 +242,10 @@ pub fn check(table: &Table, needed: Rights) -> Result<()> {
         }
         Engine::Memtx => return Ok(()),
     };
+    if running.task.is_some() {
+        let (kind, verb) = if table.is_global() { ("global", "written") } else { ("vinyl", "used") };
+        return Err(running.breaks(not_in_task(&format!("the {kind} table \"{}\" was {verb}", table.name))));
+    }
     let message = format!("table \"{}\" {what}", table.name);
     Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }

@@ -2,20 +2,36 @@
 
 use super::{read_options, table_of};
 use crate::access;
-use crate::host::Call;
+use crate::host::{Call, Deadline};
 use crate::node::schema_change;
 use crate::router::execute::Remote;
 use crate::router::{self, TableRoute};
 use crate::storage::procedure;
 use crud::request::Args;
 use model::msgpack::{self, Reader};
-use model::{BucketId, Code, Error, Result, Rights, SchemaChange};
+use model::{BucketId, Code, Error, Result, Rights, SchemaChange, TableId};
 
-/// `call(table, key, 'read'|'write', function, args[, opts])`: runs a Lua function on the master that owns the key and
-/// returns its first result.
+/// The arguments of `call(table, key, 'read'|'write', function, args[, opts])`.
+pub struct AtKey<'a> {
+    pub place: (TableId, BucketId),
+    stored_key: Vec<u8>,
+    pub is_write: bool,
+    pub function: &'a str,
+    pub arguments: &'a [u8],
+    pub deadline: Deadline,
+}
+
+/// Runs a global Lua function on the master that owns the key and returns its first result.
 pub fn call(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy();
-    let mut args = Args::new(call.name(), &bytes)?;
+    let at = at_key(Args::new(call.name(), &bytes)?)?;
+    let request = procedure::write_args(&at.stored_key, at.is_write, at.function, at.arguments);
+    let function = Remote { door: procedure::DOOR, here: procedure::answer, is_write: at.is_write };
+    call.reply(&router::get()?.run_at_owner(at.place, &function, &request, at.deadline)?)
+}
+
+/// Errors: `Argument`, `NoSuchTable`, those of a key.
+pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
     let route = table_of(&mut args, Rights::NONE)?;
     let key = args.required("the key")?;
     let is_write = match args.text("the mode")? {
@@ -33,12 +49,9 @@ pub fn call(call: &mut Call<'_>) -> Result<()> {
         let message = format!("table \"{}\" is global: a key of it lives everywhere", route.layout.table.name);
         return Err(Error::new(Code::Argument, message));
     }
-    let mut stored = Vec::new();
-    let bucket = bucket_of_key(&route, key, &mut stored)?;
-    let request = procedure::write_args(&stored, is_write, function, arguments);
-    let function = Remote { door: procedure::DOOR, here: procedure::answer, is_write };
-    let reply = router::get()?.run_at_owner((route.layout.table.id, bucket), &function, &request, deadline)?;
-    call.reply(&reply)
+    let mut stored_key = Vec::new();
+    let place = (route.layout.table.id, bucket_of_key(&route, key, &mut stored_key)?);
+    Ok(AtKey { place, stored_key, is_write, function, arguments, deadline })
 }
 
 /// Appends a primary key as it is stored; returns its bucket.

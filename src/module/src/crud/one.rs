@@ -60,6 +60,7 @@ impl Prepared {
 
     /// Runs the operation where its bucket lives.
     fn execute(&self, is_write: bool) -> Result<Reply> {
+        atomic::check_bucket(&self.route.layout.table, self.bucket)?;
         if let Some(answer) = atomic::step(&self.route.layout.table, &self.operation) {
             return answer.map(Reply::new);
         }

@@ -1,19 +1,42 @@
 //! Functions that look for rows by conditions: `select`, `count`, `min`, `max`, `len`.
 
-use super::{across_change, read_options, table_of};
+use super::{across_change, atomic, read_options, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
+use crate::storage::{self, BoxWalk};
 use crud::Selection;
 use crud::answer::{self, write_result};
+use crud::batch::Tables;
 use crud::conditions::read_index;
 use crud::request::Args;
 use crud::scan::Found;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Rights};
+use sharding::BucketRange;
 
 /// Finds or counts the rows of a selection, wherever they are.
 fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: Deadline) -> Result<Found> {
+    if atomic::is_in_task() {
+        return find_in_task(route, &selection);
+    }
     router::get()?.select(route, selection, count_only, deadline)
+}
+
+/// Finds rows of the running handler's bucket, or of a global table. Does not yield.
+fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<Found> {
+    let (table, served) = (&route.layout.table, storage::get()?.served());
+    served.get(table.id).ok_or_else(|| served.why_not(table.id))?;
+    let bucket = if table.is_global() { Some(0) } else { selection.single_bucket(&route.writer())? };
+    let bucket = bucket.ok_or_else(|| {
+        Error::new(
+            Code::InvalidStatement,
+            format!("tx.select names the whole sharding key of table \"{}\"", table.name),
+        )
+        .with_hint("add conditions with == on its columns, or search in the task's `compute`")
+    })?;
+    atomic::check_bucket(table, bucket)?;
+    let walk = &mut BoxWalk::without_pause(table.id, selection.index);
+    crud::scan::find(walk, &route.layout, selection, &[BucketRange { first: bucket, last: bucket }], false)
 }
 
 /// `select(table, conditions[, opts])`

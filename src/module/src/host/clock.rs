@@ -65,3 +65,9 @@ pub fn precise_ns() -> u64 {
     // SAFETY: a wrapper of clock_gettime without state.
     unsafe { clock_monotonic64() }
 }
+
+/// Microseconds since 1970, by a clock that can be set.
+pub fn wall_us() -> i64 {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+}

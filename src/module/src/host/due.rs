@@ -1,6 +1,6 @@
 //! Work that is due: the fiber that does it waits here, and code that knows of some wakes it.
 
-use super::{Deadline, Event, fiber};
+use super::{Deadline, Event, Parked};
 use model::Result;
 use std::cell::Cell;
 
@@ -22,9 +22,12 @@ impl Due {
 
     /// Waits until there is work, or the fiber is cancelled.
     pub fn wait(&self) {
-        while !self.is_due.replace(false) && !fiber::is_cancelled() {
-            self.event.wait(Deadline::NEVER);
-        }
+        self.wait_until(Deadline::NEVER);
+    }
+
+    /// The same, no longer than until the deadline.
+    pub fn wait_until(&self, deadline: Deadline) {
+        while !self.is_due.replace(false) && self.event.wait(deadline) == Parked::Woken {}
     }
 
     /// Notes that work has failed: it is due again after this pause, or as soon as more comes.

@@ -56,13 +56,18 @@ impl Log for HostLog {
     fn flush(&self) {}
 }
 
+/// Writes an error from any thread at once, for a process that ends without its tx thread.
+pub fn say_last(text: &str) {
+    say(SAY_ERROR, (file!(), line!()), format!("picodata: {text}"));
+}
+
 /// `place` is the file and line of the record, which Tarantool shows with warnings and errors.
 fn say(level: c_int, place: (&str, u32), mut text: String) {
     text.retain(|c| c != '\0');
     let (file, line) = place;
     let file = file.rsplit('/').next().unwrap_or_default();
     let (Ok(text), Ok(file)) = (CString::new(text), CString::new(file)) else { return };
-    // SAFETY: runs on the tx thread; the format consumes exactly the one text given.
+    // SAFETY: Tarantool's own threads log too; the format consumes exactly the one text given.
     unsafe {
         if let Some(say) = ffi::SAY_FN {
             say(level, file.as_ptr(), line as c_int, std::ptr::null(), c"%s".as_ptr(), text.as_ptr());

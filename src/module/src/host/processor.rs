@@ -17,8 +17,8 @@ use std::ptr;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, compiler_fence};
 
-/// The signal of the timers. By default nothing is done about it, and neither Tarantool nor tokio uses it.
-const SIGNAL: libc::c_int = libc::SIGURG;
+/// The signal of the timers, and of the supervisor. By default nothing is done about it, and neither Tarantool nor tokio uses it.
+pub(super) const SIGNAL: libc::c_int = libc::SIGURG;
 /// How often a thread is interrupted that does not yield by itself, and how often it is looked whether one does.
 const TURN_NS: i64 = 300_000;
 const LOOK_NS: i64 = 2_000_000;
@@ -164,7 +164,7 @@ fn cpu_ns() -> u64 {
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
-fn install_handler() {
+pub(super) fn install_handler() {
     // SAFETY: the structure lives on this stack, 0 is a value of all its fields, and the handler has the type that goes
     // with SA_SIGINFO.
     unsafe {
@@ -182,7 +182,9 @@ extern "C" fn on_signal(_: libc::c_int, info: *mut libc::siginfo_t, _: *mut libc
     unsafe {
         let errno = libc::__errno_location();
         let before = *errno;
-        if (*info).si_code == libc::SI_TIMER {
+        if (*info).si_code == libc::SI_TKILL {
+            super::supervisor::on_signal();
+        } else if (*info).si_code == libc::SI_TIMER {
             let turns = &*(*info).si_value().sival_ptr.cast::<Turns>();
             if turns.is_parked.load(Ordering::Relaxed) {
                 turns.set_interval(0);

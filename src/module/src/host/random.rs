@@ -1,6 +1,7 @@
 //! Randomness of the system.
 
 use model::{Code, Error, Result};
+use std::hash::{BuildHasher, RandomState};
 
 /// Sixteen random bytes. On any thread.
 ///
@@ -13,4 +14,9 @@ pub fn bytes() -> Result<[u8; 16]> {
         return Err(Error::new(Code::Storage, "the system has no random numbers"));
     }
     Ok(bytes)
+}
+
+/// A number that nobody can foresee, without a system call: SipHash under a key that is random and never the same.
+pub fn number() -> i64 {
+    RandomState::new().hash_one(()) as i64
 }

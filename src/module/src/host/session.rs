@@ -24,6 +24,7 @@ struct Source {
 thread_local! {
     static ID: Cell<Option<Source>> = const { Cell::new(None) };
     static USER: Cell<Option<Source>> = const { Cell::new(None) };
+    static SOCKET: Cell<Option<Source>> = const { Cell::new(None) };
     /// Users by the fibers that act for them, and how many there are.
     static ACTING: RefCell<BTreeMap<usize, u32>> = const { RefCell::new(BTreeMap::new()) };
     static ACTING_COUNT: Cell<usize> = const { Cell::new(0) };
@@ -68,6 +69,11 @@ pub fn is_acting() -> bool {
 /// `box.cfg`.
 pub fn id() -> u64 {
     ask(&ID, c"id").unwrap_or(0)
+}
+
+/// Whether the running fiber works for a client whose connection is open.
+pub fn is_connected() -> bool {
+    ask(&SOCKET, c"fd").is_some_and(|socket| socket > 0)
 }
 
 /// The number of the user who logged in, as `box.session.uid()`, whatever the running function may do, or of the role

@@ -29,6 +29,11 @@ pub fn on_failed_commit(told: fn()) {
     ON_FAILED_COMMIT.set(told);
 }
 
+/// Whether a commit failed because its fiber had let others run.
+pub fn has_yielded(error: &Error) -> bool {
+    error.message.contains("aborted by a fiber yield")
+}
+
 /// Whether the running fiber is in a transaction that is not a `Transaction`. Of vinyl's, which yield before they are
 /// committed, it may say so wrongly.
 pub fn is_foreign() -> bool {

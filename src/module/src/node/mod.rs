@@ -93,6 +93,11 @@ impl Node {
         self.state().topology.instances.get(&self.me.name).cloned()
     }
 
+    /// Whether the cluster counts on this very process.
+    pub fn is_online(&self, state: &State) -> bool {
+        state.topology.is_alive(&self.me.name, self.facts.incarnation.get())
+    }
+
     /// The term of this instance as the master of its replicaset; None while it is not.
     pub fn master_term(&self) -> Option<u64> {
         let state = self.state();
@@ -177,7 +182,12 @@ impl Node {
     ///
     /// Errors: what the catalog refuses; `NoLeader` when nothing happened; `Unknown` when that is not known.
     pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::Answer> {
-        crate::node::propose::propose(self, &Entry::new(op), deadline, deadline.min(self.raft.leader_by()))
+        crate::node::propose::propose(
+            self,
+            &Entry::guarded(op, propose::guard()),
+            deadline,
+            deadline.min(self.raft.leader_by()),
+        )
     }
 }
 

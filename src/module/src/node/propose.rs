@@ -2,15 +2,17 @@
 //!
 //! A proposal is sent again only when it is certain that nothing happened, unless it may as well happen twice.
 
-use crate::host::{Call, Deadline, Parked, audit};
+use crate::host::{Call, Deadline, Parked, audit, fiber, guard::contain};
 use crate::net::Fate;
 use crate::node::raft::runtime::check_size;
 use crate::node::{self, Node, progress};
 use boot::Address;
-use catalog::{Entry, Instance, InstanceState, Op};
+use catalog::{Entry, Guard, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
 use model::{Code, Error, Format, Result};
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
@@ -35,6 +37,23 @@ pub struct Answer {
     /// What a write to a global table returned.
     #[serde(with = "serde_bytes_option")]
     pub rows: Option<Vec<u8>>,
+}
+
+thread_local! {
+    /// By the fibers that run under them.
+    static GUARDS: RefCell<BTreeMap<usize, Guard>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Runs `work` so that whatever it proposes has this guard.
+pub fn guarded<T>(guard: Option<Guard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    GUARDS.with_borrow_mut(|guards| guards.extend(guard.map(|guard| (fiber::id(), guard))));
+    let result = contain(work);
+    GUARDS.with_borrow_mut(|guards| guards.remove(&fiber::id()));
+    result
+}
+
+pub(super) fn guard() -> Guard {
+    GUARDS.with_borrow(|guards| guards.get(&fiber::id()).cloned().unwrap_or_default())
 }
 
 /// Proposes an entry and waits until it is applied on this instance; for a leader no longer than until `leader_by`.

@@ -8,7 +8,7 @@ use crate::node::{self, Node};
 use boot::Address;
 use catalog::{Instance, Op, SchemaId, Setting};
 use model::msgpack::{Reader, write_array_len, write_double, write_uint};
-use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange};
+use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
 use std::time::Duration;
 
 pub const CATCH_UP_DOOR: &str = "picodata.peer.catch_up";
@@ -26,11 +26,20 @@ const FIBERS_MAX: usize = 32;
 /// Errors: what the catalog refuses; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
 /// when it was, and the deadline passed first.
 pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
-    let node = node::get()?;
     for part in change.parts() {
         check_engine(part)?;
         catalog::system::check_names(part)?;
     }
+    carry_out(change, by, deadline)
+}
+
+/// The same for a table of picodata's own.
+pub fn create_own(table: Table, deadline: Deadline) -> Result<()> {
+    carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline)
+}
+
+fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
+    let node = node::get()?;
     // A batch may drop indexes that would refuse the rows of the next statement.
     let is_batch = change.is_batch();
     let (index, id) = prepare(node, change, by, deadline)?;

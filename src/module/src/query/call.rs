@@ -1,7 +1,7 @@
 //! `picodata.call`: a procedure of the cluster by its name, or a Lua function on the master that owns a key.
 
 use super::arguments::Arguments;
-use super::{Sql, lua, run_on_threads, schema};
+use super::{ModuleCluster, Sql, lua, run_on_threads, schema};
 use crate::access;
 use crate::crud;
 use crate::host::{Call, Deadline};
@@ -38,7 +38,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
     let arguments = Arguments { text: &text, params, timeout, rows_max: usize::MAX, memory_bytes_max: usize::MAX };
-    let out = run_on_threads(Sql::get()?, &arguments, access::asker()?, Deadline::after(timeout))?;
+    let out =
+        run_on_threads(Sql::get()?, &arguments, ModuleCluster::for_asker(access::asker()?), Deadline::after(timeout))?;
     call.reply(&out)
 }
 

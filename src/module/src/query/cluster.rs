@@ -7,13 +7,13 @@ use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit::{self, Client};
 use crate::host::random;
-use crate::node;
 use crate::node::schema_change;
 use crate::node::sequences;
+use crate::node::{self, propose};
 use crate::router;
 use crate::storage;
 use async_trait::async_trait;
-use catalog::State;
+use catalog::{Guard, State};
 use model::access::ADMIN;
 use model::{
     AccessChange, Code, Durability, Error, InstanceName, Need, ReplicasetName, Result, RoleId, Routine, SchemaChange,
@@ -43,6 +43,16 @@ pub struct ModuleCluster {
     has_read: HasRead,
     /// The fragment of another instance's query that this is for.
     fragment: Option<QueryKey>,
+    once: Option<Once>,
+}
+
+/// What keeps a statement of a migration from taking effect twice.
+#[derive(Clone)]
+pub struct Once {
+    /// For its entries of the log.
+    pub guard: Guard,
+    /// For its rows in buckets.
+    pub receipt: i64,
 }
 
 /// Whether rows were read on this instance that could be lost yet, so that an answer has to wait.
@@ -65,6 +75,16 @@ impl ModuleCluster {
 
     pub fn for_fragment(key: QueryKey) -> Self {
         Self { fragment: Some(key), ..Self::default() }
+    }
+
+    pub fn for_cluster(once: Option<Once>) -> Self {
+        Self { once, ..Self::default() }
+    }
+
+    /// Runs what proposes a change for the statement, on the tx thread.
+    async fn propose(&self, change: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
+        let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
+        bridge::on_tx_fiber(move || audit::for_client(client, || propose::guarded(guard, change))).await
     }
 
     fn admitted(&self) -> MutexGuard<'_, Option<(Vec<Need>, Arc<schema::CatalogSchema>)>> {
@@ -143,13 +163,13 @@ impl Cluster for ModuleCluster {
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
         let routine = Arc::clone(routine);
-        bridge::on_tx_fiber(move || lua::check(&routine)).await
+        bridge::on_tx_fiber(move || storage::programs::compile(&routine)).await
     }
 
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
-        let (by, client) = (self.role(), self.client.clone());
+        let by = self.role();
         let change = move || access::change::change(change, by, Deadline::at(deadline));
-        bridge::on_tx_fiber(move || audit::for_client(client, change)).await
+        self.propose(change).await
     }
 
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
@@ -196,11 +216,24 @@ impl Cluster for ModuleCluster {
     }
 
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
-        let table = Arc::clone(table);
-        bridge::on_tx_fiber(move || router::get()?.write_changes(&table, changes, Deadline::at(deadline))).await
+        let (table, once) = (Arc::clone(table), self.once.clone());
+        bridge::on_tx_fiber(move || {
+            let (router, deadline) = (router::get()?, Deadline::at(deadline));
+            match once {
+                Some(once) if !table.is_global() => router.write_once(&table, &changes, once.receipt, deadline),
+                once => {
+                    propose::guarded(once.map(|once| once.guard), || router.write_changes(&table, changes, deadline))
+                }
+            }
+        })
+        .await
     }
 
     async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()> {
+        if self.once.is_some() {
+            let error = Error::new(Code::Unsupported, "a migration can not change sharding keys");
+            return Err(error.with_hint("insert the rows into a new table"));
+        }
         let table = Arc::clone(table);
         bridge::on_tx_fiber(move || {
             let mut deadline = Deadline::at(deadline);
@@ -225,10 +258,20 @@ impl Cluster for ModuleCluster {
         bridge::on_tx_fiber(move || router::get()?.transaction(operations, Deadline::at(deadline))).await
     }
 
+    async fn submit(
+        &self,
+        rows: Vec<Operation>,
+        tasks: Vec<Vec<u8>>,
+        until: Instant,
+    ) -> Result<(Vec<u8>, Vec<String>)> {
+        let by = self.role();
+        bridge::on_tx_fiber(move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until))).await
+    }
+
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
-        let (by, client) = (self.role(), self.client.clone());
+        let by = self.role();
         let change = move || schema_change::change(change, by, Deadline::at(deadline));
-        bridge::on_tx_fiber(move || audit::for_client(client, change)).await?;
+        self.propose(change).await?;
         // The statement may go on, with what it has made.
         let needs = self.admitted().take().map(|(needs, _)| needs);
         needs.map_or(Ok(()), |needs| self.admit(needs))

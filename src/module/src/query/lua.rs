@@ -4,13 +4,11 @@ use super::scripts::{at_definitions, routine_of};
 use super::{bodies, schema};
 use crate::access;
 use crate::host::{Call, Deadline, audit, session};
-use crate::node;
 use crate::router::{self, execute::Remote};
 use crate::storage::{self, procedure::begun, programs};
-use catalog::Setting;
 use model::access::ADMIN;
 use model::msgpack::{self, Reader};
-use model::routine::{Language, Returns, Routine};
+use model::routine::{Language, Routine};
 use model::{BucketId, Code, Error, Need, Result, Rights, RoleId, TableId, Target, Value};
 use std::sync::Arc;
 
@@ -121,46 +119,9 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role's number is too large"))?;
     let bucket = if reader.take_nil() { None } else { BucketId::try_from(reader.uint()?).ok() };
     let arguments = reader.raw()?;
-    let run = || session::acting_as(role, || call_lua("run", &routine, arguments)).map_err(begun);
+    let run = || session::acting_as(role, || programs::run(&routine, arguments)).map_err(|raised| begun(raised.error));
     match bucket {
         Some(bucket) => storage::get()?.run_function(bucket, true, run),
         None => run(),
     }
-}
-
-/// Errors: `Syntax` when the body does not compile.
-pub fn check(routine: &Routine) -> Result<()> {
-    call_lua("check", routine, &[0x90]).map(drop)
-}
-
-/// Calls a function of `programs.lua`; returns rows. The body travels only where it is not compiled yet.
-fn call_lua(function: &str, routine: &Routine, args: &[u8]) -> Result<Vec<u8>> {
-    let program = format!("procedure \"{}\"", routine.name);
-    for with_body in [false, true] {
-        if let Some(rows) = programs::call(function, spec(routine, with_body)?, args, &program)? {
-            return Ok(rows);
-        }
-    }
-    Err(Error::internal("Lua was told a body and does not know it"))
-}
-
-/// What Lua has to know of a procedure: `{name=, version=, parameters=, width=, busy_max_ms=[, body=]}`.
-fn spec(routine: &Routine, with_body: bool) -> Result<Vec<u8>> {
-    let busy_max_ms = node::get()?.state().settings.count(Setting::LuaBusyMaxMs);
-    let mut out = Vec::with_capacity(if with_body { routine.body.len() + 256 } else { 256 });
-    msgpack::write_map_len(&mut out, if with_body { 6 } else { 5 });
-    for (key, text) in [("name", &routine.name), ("body", &routine.body)].into_iter().take(1 + usize::from(with_body)) {
-        msgpack::write_str(&mut out, key);
-        msgpack::write_str(&mut out, text);
-    }
-    // No columns: the answer is one value as JSON.
-    let width = if let Returns::Rows(columns) = &routine.returns { columns.len() } else { 0 };
-    for (key, number) in [("version", routine.version), ("width", width as u64), ("busy_max_ms", busy_max_ms as u64)] {
-        msgpack::write_str(&mut out, key);
-        msgpack::write_uint(&mut out, number);
-    }
-    msgpack::write_str(&mut out, "parameters");
-    msgpack::write_array_len(&mut out, routine.parameters.len());
-    routine.parameters.iter().for_each(|parameter| msgpack::write_str(&mut out, &parameter.name));
-    Ok(out)
 }

@@ -10,6 +10,7 @@ mod cluster;
 pub mod estimates;
 pub mod execute;
 pub mod fragments;
+pub mod handlers;
 pub mod lua;
 pub mod moments;
 mod point;
@@ -19,14 +20,16 @@ mod scans;
 pub mod schema;
 pub mod scripts;
 
-use crate::access::{self, Asker};
+use crate::access;
 use crate::bridge;
-use crate::host::{Call, Deadline};
+use crate::crud::atomic;
+use crate::host::{Call, Deadline, session};
 use crate::node::{self, Node};
 use crate::router;
 use arguments::Arguments;
 use catalog::{Setting, State};
 use cluster::ModuleCluster;
+pub use cluster::Once;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
 use running::{Running, outcome_of_unfinished};
@@ -96,15 +99,24 @@ fn take_over_limits(bounds: &QueryBounds, state: &State) {
 /// `picodata.sql(text[, params[, opts]])`.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy();
+    if atomic::is_in_task() {
+        return call.reply(&handlers::statement(&bytes, session::user())?);
+    }
     let arguments = Arguments::read(&bytes)?;
     let sql = Sql::get()?;
     let deadline = Deadline::after(arguments.timeout);
     let mut out = Vec::new();
     if !run_as_point(&arguments, deadline, &mut out)? {
         out.clear();
-        out = run_on_threads(sql, &arguments, access::asker()?, deadline)?;
+        out = run_on_threads(sql, &arguments, ModuleCluster::for_asker(access::asker()?), deadline)?;
     }
     call.reply(&out)
+}
+
+/// Runs a statement of the cluster's own; `args` are those of `picodata.sql`.
+pub fn run_own(args: &[u8], once: Option<Once>) -> Result<Vec<u8>> {
+    let arguments = Arguments::read(args)?;
+    run_on_threads(Sql::get()?, &arguments, ModuleCluster::for_cluster(once), Deadline::after(arguments.timeout))
 }
 
 /// Runs the statement here if it is one on a key or a few; false when it is not.
@@ -146,7 +158,7 @@ fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
 fn run_on_threads(
     sql: &'static Sql,
     arguments: &Arguments<'_>,
-    asker: Option<Asker>,
+    cluster: ModuleCluster,
     deadline: Deadline,
 ) -> Result<Vec<u8>> {
     estimates::refresh(deadline)?;
@@ -168,7 +180,6 @@ fn run_on_threads(
     };
     let stop = within.stop.clone();
     let (began_writing, obstacle) = (Arc::clone(&within.began_writing), Arc::clone(&within.obstacle));
-    let cluster = ModuleCluster::for_asker(asker);
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let (_running, work) = Running::of(&secrets::shown(arguments.text), within.deadline, stop, async move {

@@ -5,7 +5,8 @@ use crate::bridge;
 use catalog::access::Identity;
 use catalog::op::BATCHES;
 use catalog::{Setting, Shared, State, system};
-use model::access::MONITOR;
+use model::access::{MONITOR, OPERATOR};
+use model::table::{TASK_ROWS, TASKS};
 use model::{
     InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, Target,
     TierName, View,
@@ -28,6 +29,10 @@ impl CatalogSchema {
     /// What is known before this instance is a member.
     pub fn empty() -> Self {
         Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None }
+    }
+
+    fn has_tasks(&self) -> bool {
+        self.state.schema.operable(TASK_ROWS).is_some() && !self.state.schema.tables.contains_key(TASKS)
     }
 
     fn asker(&self) -> Identity {
@@ -81,16 +86,20 @@ impl Schema for CatalogSchema {
     }
 
     fn table_names(&self) -> Vec<String> {
-        let tables = self.state.schema.tables.values();
+        let tables = self.state.schema.public_tables();
         tables.filter(|table| table.state == TableState::Operable).map(|table| table.name.clone()).collect()
     }
 
     fn view(&self, name: &str) -> Option<Arc<View>> {
-        self.state.schema.views.get(name).map(Shared::arc)
+        let tasks = || {
+            let reader = self.by.as_ref().filter(|by| !by.is_admin() && !by.has(OPERATOR)).map(|by| by.role);
+            (name == TASKS && self.has_tasks()).then(|| Arc::new(tasks::table::view(reader)))
+        };
+        self.state.schema.views.get(name).map(Shared::arc).or_else(tasks)
     }
 
     fn has_views(&self) -> bool {
-        !self.state.schema.views.is_empty()
+        !self.state.schema.views.is_empty() || self.has_tasks()
     }
 
     fn sequence(&self, name: &str) -> Option<Sequence> {

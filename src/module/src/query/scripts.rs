@@ -74,7 +74,7 @@ pub(super) fn routine_of(schema: &CatalogSchema, name: &str) -> Result<Arc<Routi
 }
 
 /// The procedure as compiled for this schema. Yields while it is not.
-fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
+pub(super) fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
     let sql = Sql::get()?;
     let is_named = routine.id != 0;
     let known = if is_named { sql.executor.known_procedure(&routine.name, schema.state.version) } else { None };
@@ -90,7 +90,7 @@ fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Pr
     })
 }
 
-fn script_of(procedure: &Procedure) -> Result<&sql::front::routine::Script> {
+pub(super) fn script_of(procedure: &Procedure) -> Result<&sql::front::routine::Script> {
     procedure.script.as_ref().ok_or_else(|| Error::new(Code::SchemaChanged, "the procedure is no transaction any more"))
 }
 

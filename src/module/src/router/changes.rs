@@ -11,11 +11,13 @@ use crud::retry::{self, Failure, Next};
 use crud::update::INDEX_BASE;
 use crud::wire::{self, Answer, Verb};
 use model::msgpack::{self, Reader};
-use model::{BucketId, Result, Table, Value};
+use model::{BucketId, Code, Engine, Error, Result, Table, Value};
 use sql::cluster::RowChange;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use tasks::Id;
+use tasks::request::Request;
 
 /// Replicasets that one statement writes to at the same time.
 const TARGETS_MAX: usize = 64;
@@ -82,6 +84,34 @@ impl Router {
         report.into_result(result.err())
     }
 
+    /// Applies changes to a sharded table bucket by bucket, each with a receipt of this number, and leaves out the buckets
+    /// that have it: a statement that is run again changes none twice.
+    ///
+    /// Errors: the first of any bucket; `Unsupported` for vinyl, which shares no transaction with the receipts.
+    pub fn write_once(
+        &'static self,
+        table: &Table,
+        changes: &[RowChange],
+        receipt: i64,
+        deadline: Deadline,
+    ) -> Result<u64> {
+        if table.engine == Engine::Vinyl {
+            let message = format!("table \"{}\" is on vinyl: a migration can not change its rows", table.name);
+            return Err(Error::new(Code::Unsupported, message).with_hint("run the statement by itself"));
+        }
+        self.make_task_table(deadline)?;
+        let mut by_bucket: HashMap<BucketId, Vec<Encoded>> = HashMap::new();
+        for change in encode_all(&*self.route_of(table)?, changes)? {
+            by_bucket.entry(change.0).or_default().push(change);
+        }
+        let request = |(bucket, changes): (BucketId, Vec<Encoded>)| Request::Once {
+            receipt: Id::in_bucket(bucket, receipt),
+            operation: operation(table, &changes).into(),
+        };
+        let answers = self.ask_all(by_bucket.into_iter().map(request).collect(), deadline)?;
+        answers.into_iter().find_map(Result::err).map_or(Ok(changes.len() as u64), Err)
+    }
+
     fn send_changes(
         &'static self,
         layout: &Arc<Layout>,
@@ -103,10 +133,7 @@ impl Router {
 
 /// Sends one replicaset its changes; returns how many rows changed.
 fn send(table: &Table, target: &Target, changes: &[Encoded], deadline: Deadline) -> Result<u64, Failure> {
-    let mut operation = Vec::with_capacity(changes.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
-    wire::write_op_head(&mut operation, Verb::Changes, 0, table, 1);
-    write_list(changes, &mut operation);
-    let answer = operate_at(target, &operation, table.durability, deadline)?;
+    let answer = operate_at(target, &operation(table, changes), table.durability, deadline)?;
     match wire::read_answer(&mut Reader::new(&answer)).map_err(Failure::NoAnswer)? {
         Answer::Refused(error, version) => Err(Failure::Refused(error, version)),
         Answer::Done(done) => {
@@ -114,6 +141,13 @@ fn send(table: &Table, target: &Target, changes: &[Encoded], deadline: Deadline)
             Ok(count.unwrap_or(0))
         }
     }
+}
+
+fn operation(table: &Table, changes: &[Encoded]) -> Vec<u8> {
+    let mut operation = Vec::with_capacity(changes.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
+    wire::write_op_head(&mut operation, Verb::Changes, 0, table, 1);
+    write_list(changes, &mut operation);
+    operation
 }
 
 fn write_list(changes: &[Encoded], out: &mut Vec<u8>) {

@@ -63,7 +63,7 @@ impl Router {
     }
 
     /// Repeats an attempt for as long as its failures are of the kind that passes.
-    pub(super) fn patiently<T>(
+    pub fn patiently<T>(
         &self,
         deadline: Deadline,
         is_write: bool,
@@ -103,7 +103,7 @@ impl Router {
     /// The replicaset that owns a bucket of a table now.
     ///
     /// Errors: `SchemaChanged` when the table is gone, `WrongBucket` when the map does not have the bucket.
-    pub(super) fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<Target>> {
+    pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<Target>> {
         let snapshot = self.snapshot();
         let tier = snapshot.table_by_id(table)?.tier.as_ref();
         let target = tier.and_then(|tier| tier.target(bucket)).map(Rc::clone);

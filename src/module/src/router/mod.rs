@@ -11,6 +11,8 @@ pub mod peer;
 pub mod rows;
 pub mod scatter;
 mod sizes;
+pub mod submission;
+pub mod tasks;
 pub mod transaction;
 
 use crate::host::{Deadline, Event};
@@ -80,6 +82,7 @@ pub struct Snapshot {
     pub is_changing: bool,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
     by_id: HashMap<TableId, Rc<TableRoute>>,
+    tasks: Option<Rc<TableRoute>>,
     tiers: HashMap<TierName, Rc<TierRoute>>,
 }
 
@@ -133,7 +136,11 @@ impl Snapshot {
                 },
             };
             let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier });
-            snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::clone(&route));
+            if layout.table.is_internal() {
+                snapshot.tasks = Some(Rc::clone(&route));
+            } else {
+                snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::clone(&route));
+            }
             snapshot.by_id.insert(layout.table.id, route);
         }
         Ok(snapshot)

@@ -10,6 +10,14 @@ use model::{Code, Engine, Error, Result};
 use sql::cluster::Operation;
 use std::rc::Rc;
 
+/// The operations as one.
+pub(super) fn joined(operations: &[Operation]) -> Vec<u8> {
+    let mut operation = Vec::with_capacity(operations.iter().map(|op| op.bytes.len()).sum::<usize>() + 32);
+    wire::write_transaction_head(&mut operation, operations.len());
+    operations.iter().for_each(|op| operation.extend_from_slice(&op.bytes));
+    operation
+}
+
 impl Router {
     /// Runs operations one after the other in one transaction on the replicaset that owns all their buckets, all or
     /// none. Returns an array with the result of each.
@@ -17,9 +25,7 @@ impl Router {
     /// Errors: `InvalidStatement` when the buckets are of several replicasets, `Unsupported` for vinyl,
     /// `SchemaChanged`; what an operation was refused with; `Unknown` when no answer came.
     pub fn transaction(&'static self, operations: Vec<Operation>, deadline: Deadline) -> Result<Vec<u8>> {
-        let mut operation = Vec::with_capacity(operations.iter().map(|op| op.bytes.len()).sum::<usize>() + 32);
-        wire::write_transaction_head(&mut operation, operations.len());
-        operations.iter().for_each(|op| operation.extend_from_slice(&op.bytes));
+        let operation = joined(&operations);
         let durability = operations.iter().map(|op| op.table.durability).max().unwrap_or_default();
         self.patiently(deadline, true, || {
             let target = self.only_target(&operations).map_err(Failure::NotSent)?;
@@ -32,7 +38,7 @@ impl Router {
     }
 
     /// The replicaset that owns the buckets of all operations.
-    fn only_target(&self, operations: &[Operation]) -> Result<Rc<Target>> {
+    pub(super) fn only_target(&self, operations: &[Operation]) -> Result<Rc<Target>> {
         let mut only: Option<(Rc<Target>, &str)> = None;
         for op in operations {
             let route = self.route_of(&op.table)?;

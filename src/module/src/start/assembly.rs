@@ -18,10 +18,12 @@ use crate::node::{self, Facts, Me, Node};
 use crate::query;
 use crate::replication::acks;
 use crate::replication::history;
+use crate::roles;
 use crate::router;
 use crate::schema::global_rows;
 use crate::schema::{inspector, reconciler};
 use crate::start::standing;
+use crate::tasks;
 use boot::Config;
 use catalog::State;
 use consensus::Log;
@@ -71,6 +73,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
         }
     });
     bridge::configure(node.config.sql_threads.into())?;
+    roles::start(node)?;
     on_change(&node.state());
     mastership::start(node)?;
     reconciler::start(node)?;
@@ -79,6 +82,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     history::start(node)?;
     watch::start(node);
     governor::start(node)?;
+    tasks::start(node)?;
     Ok(node)
 }
 
@@ -127,6 +131,7 @@ fn on_change(state: &Arc<State>) {
     tell(&|| inspector::on_change(state));
     tell(&|| logins::on_change());
     tell(&|| moving::on_change(node, state));
+    tell(&|| roles::on_change(node, state));
     tell(&|| governor::on_change());
 }
 

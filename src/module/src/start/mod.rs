@@ -185,6 +185,7 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     if let Err(error) = password::follow(node) {
         log::error!("users: the password of admin in the configuration was not set: {error}");
     }
+    crate::roles::await_start(node);
     log::info!("instance {} is online, {:.3} s after its start", node.me.name, clock::now_s() - began_s);
     Ok(())
 }

@@ -126,6 +126,8 @@ pub struct Storage {
     has_strays: Cell<bool>,
     /// Fires when a write or a scan ended while a fiber waits for that.
     pub quiet: Event,
+    /// Fires when the catalog, or the buckets that take writes here, may have changed.
+    pub reassigned: Event,
 }
 
 thread_local! {
@@ -156,6 +158,7 @@ pub fn get() -> Result<&'static Storage> {
                 released: RefCell::default(),
                 has_strays: Cell::new(false),
                 quiet: Event::new()?,
+                reassigned: Event::new()?,
             }));
             Ok(*cell.get_or_init(|| storage))
         }
@@ -187,7 +190,7 @@ impl Storage {
     }
 
     /// The tables whose rows may be read and written: all but those that wait for a truncation.
-    fn served(&self) -> Rc<TableSet> {
+    pub fn served(&self) -> Rc<TableSet> {
         Rc::clone(&self.served.borrow())
     }
 
@@ -314,6 +317,7 @@ impl Storage {
             settle_inherited(tenure);
         }
         self.quiet.notify_all();
+        self.reassigned.notify_all();
     }
 
     /// How a move changes what is done with its buckets here; None when it does not.
@@ -340,6 +344,7 @@ impl Storage {
     pub fn close(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
         self.closed.borrow_mut().insert(id);
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);
+        self.reassigned.notify_all();
         let is_quiet = || (self.guard.borrow().writes_in_flight(buckets) == 0).then_some(());
         self.quiet.wait_until(deadline, "the last writes to buckets that move", is_quiet)
     }
@@ -348,6 +353,7 @@ impl Storage {
     pub fn reopen(&self, id: MoveId, buckets: BucketRange) {
         if self.closed.borrow_mut().remove(&id) {
             self.guard.borrow_mut().set_state(buckets, BucketState::Active);
+            self.reassigned.notify_all();
         }
     }
 
@@ -355,6 +361,7 @@ impl Storage {
     pub fn release(&self, id: MoveId, buckets: BucketRange) {
         self.released.borrow_mut().insert(id);
         self.guard.borrow_mut().set_state(buckets, BucketState::Active);
+        self.reassigned.notify_all();
     }
 
     /// Waits until no scan reads these buckets, so that their rows can go.

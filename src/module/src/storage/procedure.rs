@@ -79,15 +79,12 @@ impl Storage {
 
 /// Runs a Lua function by its global name, which may have dots. May yield.
 ///
-/// Errors: those of `programs::call`.
+/// Errors: those of `programs::global`.
 pub fn run(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     if Reader::new(args).array_len().is_err() {
         return Err(Error::new(Code::Argument, format!("the arguments of {name} are an array")));
     }
-    let mut spec = Vec::with_capacity(name.len() + 5);
-    msgpack::write_str(&mut spec, name);
-    programs::call("global", spec, args, &format!("function {name}"))?
-        .ok_or_else(|| Error::internal("a global function has no body to be told"))
+    programs::global(name, args)
 }
 
 /// Writes the arguments of `serve`.

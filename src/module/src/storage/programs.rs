@@ -1,42 +1,58 @@
 //! Users' programs in Lua: global functions, and the bodies of procedures.
 
+use crate::host::script::{Arg, COMMON, Raised, Script};
+use crate::host::supervisor;
+use model::msgpack::{write_array_len, write_str};
+use model::routine::{Returns, Routine};
 use model::{Code, Error, Result};
-use tlua::{AnyLuaString, LuaFunction};
 
-/// Keeps the functions of `programs.lua` in `package.loaded`, so that they are compiled once a process.
-const BRIDGE: &str = r#"
-    local name, spec, args, source = ...
-    local functions = package.loaded['picodata.programs']
-    if functions == nil then
-        functions = loadstring(source, 'picodata.programs')()
-        package.loaded['picodata.programs'] = functions
-    end
-    return functions[name](require('msgpack').decode(spec), args)
-"#;
+static LUA: Script = Script { name: c"=picodata.programs", source: include_str!("programs.lua"), uses: &[&COMMON] };
 
-/// Calls a function of `programs.lua` with what it has to know of a program and the program's arguments, both as
-/// MessagePack. Returns the result's MessagePack; None when the program's body has to be in `spec`. May yield.
+/// Runs a function by its global name, with a MessagePack array of arguments. May yield.
 ///
-/// Errors, in which `program` names it: `NoSuchFunction`, `Syntax`, `LimitExceeded` when it kept all others waiting
-/// or returned too much, `Procedure` with what it raised; an error of ours that it passes on keeps its code.
-pub fn call(function: &str, spec: Vec<u8>, args: &[u8], program: &str) -> Result<Option<Vec<u8>>> {
-    let broken = |error: &dyn std::fmt::Display| Error::internal(format!("the Lua part of the module: {error}"));
-    // Each call has a Lua thread of its own, so that programs that yield do not disturb each other.
-    let bridge = LuaFunction::load(tarantool::lua_state(), BRIDGE).map_err(|error| broken(&error))?;
-    let arguments = (function, AnyLuaString(spec), AnyLuaString(args.to_vec()), include_str!("programs.lua"));
-    let answer: std::result::Result<(String, u32, AnyLuaString), _> = bridge.call_with_args(arguments);
-    let (what, number, bytes) = answer.map_err(|error| broken(&error))?;
-    let message = || String::from_utf8_lossy(&bytes.0).into_owned();
-    let named = |code: Code| Error::new(code, format!("{program}: {}", message()));
-    match what.as_str() {
-        "done" => Ok(Some(bytes.0)),
-        "unknown" => Ok(None),
-        "missing" => Err(Error::new(Code::NoSuchFunction, format!("there is no Lua {program} on this instance"))
-            .with_hint("define it as a global function on every instance that can be a master")),
-        "syntax" => Err(named(Code::Syntax)),
-        "large" => Err(named(Code::LimitExceeded).with_hint("return less at once")),
-        "busy" => Err(named(Code::LimitExceeded)
-            .with_hint("let others run with fiber.yield() now and then, or raise the setting lua_busy_max_ms")),
-        _ => Err(Code::from_number(number).map_or_else(|| named(Code::Procedure), |code| Error::new(code, message()))),
+/// Errors: `NoSuchFunction`; `Procedure` with what it raised. An error of ours that it passes on keeps its code.
+pub fn global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
+    match LUA.call(c"global", &[name.into(), Arg::Bytes(args)]) {
+        Ok(result) if result.is_empty() => {
+            Err(Error::new(Code::NoSuchFunction, format!("there is no Lua function {name} on this instance"))
+                .with_hint("deploy it in a role, or define it as a global function on every instance"))
+        }
+        result => result.map_err(|raised| named(raised, format_args!("function {name}")).error),
+    }
+}
+
+/// Compiles the body of a procedure. Errors: `Syntax`.
+pub fn compile(routine: &Routine) -> Result<()> {
+    let mut parameters = Vec::new();
+    write_array_len(&mut parameters, routine.parameters.len());
+    routine.parameters.iter().for_each(|parameter| write_str(&mut parameters, &parameter.name));
+    let (name, body) = (routine.name.as_str(), routine.body.as_str());
+    let compiled =
+        LUA.call(c"compile", &[name.into(), Arg::Number(routine.version), Arg::Bytes(&parameters), body.into()]);
+    compiled.map(drop).map_err(|raised| raised.error.about(format_args!("procedure \"{name}\"")))
+}
+
+/// Runs a procedure, and returns its rows. May yield.
+///
+/// Errors: as `global`; `Syntax`; `LimitExceeded` when it kept all others waiting or returned too much.
+pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
+    // No columns: the answer is one value as JSON.
+    let width = if let Returns::Rows(columns) = &routine.returns { columns.len() as u64 } else { 0 };
+    let args = [routine.name.as_str().into(), Arg::Number(routine.version), Arg::Number(width), Arg::Bytes(args)];
+    let run = || supervisor::run(None, || LUA.call(c"run", &args));
+    let rows = run().and_then(|rows| match rows.is_empty() {
+        true => compile(routine).map_err(Raised::from).and_then(|()| run()),
+        false => Ok(rows),
+    });
+    rows.map_err(|raised| named(raised, format_args!("procedure \"{}\"", routine.name)))
+}
+
+/// Puts the name of a program before what it raised by itself, or was ended for.
+pub fn named(raised: Raised, program: impl std::fmt::Display) -> Raised {
+    match raised.error.code {
+        Code::Procedure | Code::LimitExceeded | Code::Cancelled | Code::Unknown => {
+            Raised { error: raised.error.about(program), ..raised }
+        }
+        _ => raised,
     }
 }

@@ -6,7 +6,7 @@ use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber};
 use crate::local::memory;
 use crate::replication::acks;
 use crud::batch::Store;
-use crud::scan::{Direction, Walk};
+use crud::scan::{Direction, ROWS_A_TURN, Walk};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::INDEX_BASE;
 use crud::{Layout, RowWriter};
@@ -173,11 +173,17 @@ pub struct BoxWalk {
     space: Space,
     index: u32,
     iterator: Option<TupleIterator>,
+    may_pause: bool,
 }
 
 impl BoxWalk {
     pub fn new(space: TableId, index: u32) -> Self {
-        Self { space: Space(space), index, iterator: None }
+        Self { space: Space(space), index, iterator: None, may_pause: true }
+    }
+
+    /// A walk within a transaction, which fails where another one would let other fibers run.
+    pub fn without_pause(space: TableId, index: u32) -> Self {
+        Self { may_pause: false, ..Self::new(space, index) }
     }
 
     /// Errors: `SchemaChanged` when the index is gone, which ends an iterator without an error.
@@ -210,6 +216,10 @@ impl Walk for BoxWalk {
     }
 
     fn pause(&mut self) -> Result<()> {
+        if !self.may_pause {
+            let message = format!("a selection in a transaction looks at fewer than {ROWS_A_TURN} rows");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("narrow it down, or use `first`"));
+        }
         fiber::sleep_zero();
         if fiber::is_cancelled() {
             return Err(Error::new(Code::Cancelled, "cancelled while it read a table"));

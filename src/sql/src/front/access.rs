@@ -175,9 +175,14 @@ fn is_kind(source: &Source, kinds: &[&str]) -> bool {
     is_next && matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_))
 }
 
-/// The name of a procedure or a function, perhaps with the types of its parameters.
+/// The name of a procedure or a function, also of a role, perhaps with the types of its parameters.
 fn routine(source: &mut Source) -> Result<String> {
-    let name = object(source)?;
+    let first = source.name()?.text;
+    let name = match source.parser.consume_token(&Token::Period) {
+        false => first,
+        true if first == PUBLIC => source.name()?.text,
+        true => format!("{first}.{}", source.name()?.text),
+    };
     skip_signature(source).map(|()| name)
 }
 

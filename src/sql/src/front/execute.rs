@@ -18,6 +18,7 @@ use crate::front::routine::Procedure;
 use crate::front::scan::TextLimits;
 use crate::front::secrets;
 use crate::front::statement::{Insert, Statement};
+use crate::front::submit;
 use crate::front::transaction;
 use crate::front::views;
 use crate::stop::Stop;
@@ -303,6 +304,10 @@ impl Execution<'_> {
         match statement {
             Statement::Query(query) => self.rows(self.bound(query).await?).await,
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
+            Statement::Insert(insert) if submit::submits(insert, &*self.cluster.schema()) => {
+                let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
+                answers.pop().ok_or_else(|| Error::internal("a statement has no answer"))
+            }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 let Changed { count, returned } =
                     self.changer(statement).run(statement, &self.within.began_writing).await?;
@@ -315,7 +320,7 @@ impl Execution<'_> {
             Statement::Transaction(statements) => {
                 // Nothing of it can be tried again unseen: names are looked up before anything is sent.
                 self.within.began_writing.store(true, Ordering::Relaxed);
-                match transaction::run(statements, self.params, self.cluster, self.deadline).await {
+                match transaction::run(self, statements).await {
                     // Nothing was done. A block may say more than a transaction, and answers as a procedure then.
                     Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
                         match as_block(self.text) {

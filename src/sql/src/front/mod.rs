@@ -43,7 +43,8 @@ pub mod schema_change;
 mod seconds;
 pub mod secrets;
 pub mod statement;
-mod transaction;
+mod submit;
+pub mod transaction;
 mod views;
 
 pub use cache::StatementCache;

@@ -17,7 +17,11 @@ pub struct Names<'a> {
 impl Names<'_> {
     /// Errors: `NoSuchTable`; `InvalidStatement` when it is a view.
     pub fn table(&self, name: &Name) -> Result<Arc<Table>> {
-        self.schema.table(&name.text).ok_or_else(|| {
+        self.schema.table(&name.text).filter(|table| !table.is_internal()).ok_or_else(|| {
+            if name.text == model::table::TASKS {
+                let error = error_at(Code::InvalidStatement, "tasks can only be inserted and read", self.text, name.at);
+                return error.with_hint("picodata.task has cancel and retry");
+            }
             if self.schema.view(&name.text).is_some() {
                 let what = format!("\"{}\" is a view: only tables can be changed", name.text);
                 return error_at(Code::InvalidStatement, what, self.text, name.at);

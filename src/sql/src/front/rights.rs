@@ -7,7 +7,7 @@ use crate::front::change::template;
 use crate::front::ddl_column::nextval_of;
 use crate::front::routine::function;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
-use crate::front::views;
+use crate::front::{submit, views};
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
 use model::{Error, Need, Result, Rights, Target};
@@ -100,7 +100,10 @@ impl Needs<'_> {
         if insert.returning.is_some() {
             rights = rights.with(Rights::SELECT);
         }
-        self.add(table(&insert.table), rights);
+        // Tasks are judged one by one, by their handlers.
+        if !submit::submits(insert, self.schema) {
+            self.add(table(&insert.table), rights);
+        }
         match &insert.source {
             InsertSource::Defaults => {}
             InsertSource::Values(rows) => {

@@ -3,40 +3,44 @@
 //! Nothing is read before the transaction begins: each statement is a point statement, whose operation the storage runs
 //! in its turn, so a statement sees what those before it did, and no other client sees a part of it.
 
-use crate::cluster::{Cluster, Operation};
-use crate::front::execute::{Answer, RowSet};
+use crate::cluster::Operation;
+use crate::front::execute::{Answer, Execution, RowSet};
 use crate::front::parse::Parsed;
 use crate::front::point::{Action, BoundPlan, Outcome, PointPlan, recognise};
 use crate::front::queries::ResultColumn;
-use crate::front::statement::Statement;
+use crate::front::statement::{Insert, Statement};
+use crate::front::submit;
 use crud::RowWriter;
 use crud::wire::{self, Verb};
 use model::msgpack::Reader;
+use model::options::EMPTY_ARRAY;
 use model::{Code, Distribution, Error, Result, Value};
-use std::sync::Arc;
-use std::time::Instant;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 /// One statement on its way.
-struct Part {
-    plan: PointPlan,
-    bound: BoundPlan,
+enum Part<'s> {
+    Rows(Box<PointPlan>, Box<BoundPlan>),
+    /// With the positions of its tasks among those of the transaction.
+    Tasks(&'s Insert, Range<usize>),
 }
 
 /// Runs the statements as one transaction; returns the result of each.
 ///
 /// Errors: `Unsupported` for statements that are on no key, `InvalidStatement` for keys on several replicasets, and what
 /// any statement fails with; then nothing was changed.
-pub(super) async fn run(
-    statements: &[Statement],
-    params: &[Value],
-    cluster: &Arc<dyn Cluster>,
-    deadline: Instant,
-) -> Result<Vec<Answer>> {
+pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> Result<Vec<Answer>> {
+    let &Execution { cluster, params, deadline, .. } = execution;
     let schema = cluster.schema();
     let mut raw = Vec::new();
     Value::Array(params.to_vec()).write_shown(&mut raw);
-    let (mut parts, mut operations) = (Vec::with_capacity(statements.len()), Vec::new());
+    let (mut parts, mut operations, mut tasks) = (Vec::with_capacity(statements.len()), Vec::new(), Vec::new());
     for (number, statement) in statements.iter().enumerate() {
+        if let Some(insert) = submit::submission(statement, &*schema) {
+            let count = execution.tasks_of(statement, insert, &mut tasks).await?;
+            parts.push(Part::Tasks(insert, tasks.len() - count..tasks.len()));
+            continue;
+        }
         let parsed = Parsed { statement: statement.clone(), params_count: params.len(), names_asker: false };
         let plan = recognise(&parsed, &*schema).ok_or_else(|| not_on_keys(number, statement))?;
         let buckets = match &plan.layout.table.distribution {
@@ -52,15 +56,21 @@ pub(super) async fn run(
             plan.write_operation(&bound, at, &mut bytes);
             operations.push(Operation { table: plan.layout.table.clone(), bucket: bound.item(at).1, bytes });
         }
-        parts.push(Part { plan, bound });
+        parts.push(Part::Rows(plan.into(), bound.into()));
     }
-    if operations.is_empty() {
-        return parts.iter().map(|part| part.answer(&mut Reader::new(&[]))).collect();
-    }
-    let answers = cluster.transaction(operations, deadline).await?;
+    execution.within.began_writing.store(true, Ordering::Relaxed);
+    let (answers, ids) = match (operations.is_empty(), tasks.is_empty()) {
+        (true, true) => (EMPTY_ARRAY.to_vec(), Vec::new()),
+        (false, true) => (cluster.transaction(operations, deadline).await?, Vec::new()),
+        (_, false) => cluster.submit(operations, tasks, deadline).await?,
+    };
     let mut reader = Reader::new(&answers);
     reader.array_len()?;
-    parts.iter().map(|part| part.answer(&mut reader)).collect()
+    let answer = |part| match part {
+        Part::Rows(plan, bound) => answer(&plan, &bound, &mut reader),
+        Part::Tasks(insert, range) => Ok(submit::answer(insert, &ids[range])),
+    };
+    parts.into_iter().map(answer).collect()
 }
 
 fn not_on_keys(number: usize, statement: &Statement) -> Error {
@@ -72,31 +82,31 @@ fn not_on_keys(number: usize, statement: &Statement) -> Error {
     )
 }
 
-impl Part {
-    /// Consumes the answers to this statement's operations.
-    fn answer(&self, answers: &mut Reader<'_>) -> Result<Answer> {
-        let (mut rows, mut count, mut changed) = (Vec::new(), 0, 0);
-        for _ in 0..self.bound.len() {
-            let done = match wire::read_answer(answers)? {
-                wire::Answer::Done(done) => done,
-                wire::Answer::Refused(error, _) => return Err(error),
-            };
-            match &self.plan.action {
-                Action::Select(_) => {
-                    if let Some(tuple) = done.first {
-                        count += usize::from(self.plan.write_row(&self.bound, tuple, &mut rows)?);
-                    }
+/// Consumes the answers to the operations of one statement, and returns its result.
+///
+/// Errors: what an operation was refused with.
+pub fn answer(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>) -> Result<Answer> {
+    let (mut rows, mut count, mut changed) = (Vec::new(), 0, 0);
+    for _ in 0..bound.len() {
+        let done = match wire::read_answer(answers)? {
+            wire::Answer::Done(done) => done,
+            wire::Answer::Refused(error, _) => return Err(error),
+        };
+        match &plan.action {
+            Action::Select(_) => {
+                if let Some(tuple) = done.first {
+                    count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
                 }
-                Action::Insert { verb: Verb::InsertOrSkip, .. } => {
-                    changed += done.first.map_or(Ok(0), |count| Reader::new(count).uint())?;
-                }
-                Action::Insert { .. } => changed += 1,
-                Action::Update { .. } | Action::Delete { .. } => changed += u64::from(done.first.is_some()),
             }
+            Action::Insert { verb: Verb::InsertOrSkip, .. } => {
+                changed += done.first.map_or(Ok(0), |count| Reader::new(count).uint())?;
+            }
+            Action::Insert { .. } => changed += 1,
+            Action::Update { .. } | Action::Delete { .. } => changed += u64::from(done.first.is_some()),
         }
-        match self.plan.metadata() {
-            Some(metadata) => Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
-            None => Ok(Answer::Count(changed)),
-        }
+    }
+    match plan.metadata() {
+        Some(metadata) => Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
+        None => Ok(Answer::Count(changed)),
     }
 }

@@ -176,6 +176,7 @@ json_build_object | name, value, ... | JSON | an object of the names and values
 json_extract_path | json, name or place, ... | JSON | the part at the end of a path
 json_extract_path_text | json, name or place, ... | TEXT | the same as text
 json_typeof | json | TEXT | object, array, string, number, boolean or null
+msgpack_to_json | bytes | JSON | a MessagePack value as JSON; NULL for bytes that are none
 to_json | value | JSON | the value in JSON
 ";
 

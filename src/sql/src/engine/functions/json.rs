@@ -32,6 +32,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
             path_text,
         )
         .udf(),
+        Function::new("msgpack_to_json", coerce_bytes, json, from_msgpack).udf(),
         Function::new("json_typeof", |types| texts(types, 1..=1, "json_typeof"), text, type_of).udf(),
         Function::new(
             "json_array_length",
@@ -65,6 +66,18 @@ fn coerce_part(types: &[DataType]) -> DfResult<Vec<DataType>> {
         [_, _] => Ok(vec![DataType::Utf8View, DataType::Utf8View]),
         _ => wrong_types("->"),
     }
+}
+
+fn coerce_bytes(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    match types {
+        [bytes] if bytes.is_binary() || bytes.is_null() => Ok(vec![DataType::BinaryView]),
+        _ => wrong_types("msgpack_to_json"),
+    }
+}
+
+fn from_msgpack(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let texts = args[0].as_binary_view().iter().map(|bytes| crud::json::shown(bytes?).ok());
+    Ok(Arc::new(texts.collect::<StringViewArray>()))
 }
 
 fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {

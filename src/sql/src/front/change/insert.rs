@@ -40,22 +40,7 @@ impl Changer<'_> {
         let qualifier = insert.alias.as_ref().unwrap_or(&insert.table).text.clone();
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
-        let given = match inserted.rows {
-            InsertRows::Constant(rows) => rows,
-            InsertRows::Query { mut query, defaults } => {
-                numbers::settle(&mut query, &*schema, self.cluster, self.deadline).await?;
-                let width = inserted.columns.len();
-                // Without a list of columns, those at the end may be missing.
-                let least = if insert.columns.is_some() { width } else { 1 };
-                let rows = self.rows_within(query, least..=width).await?;
-                let mut given: Vec<GivenRow> =
-                    rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
-                for (row, place) in defaults {
-                    given[row][place] = None;
-                }
-                given
-            }
-        };
+        let given = self.given(insert, inserted.columns.len(), inserted.rows).await?;
         let rows = self.complete(&table, &inserted.columns, given).await?;
         let arbiters = arbiters(insert, &table, &Names { schema: &*schema, text: self.text })?;
         let looks_for_keys = arbiters.iter().any(|arbiter| !arbiter.is_primary);
@@ -83,10 +68,42 @@ impl Changer<'_> {
         Ok(Plan { table, changes, moved: None, returned, looked_for_keys: looks_for_keys })
     }
 
+    /// The values that the statement gives for this many columns.
+    pub(in crate::front) async fn given(
+        &self,
+        insert: &Insert,
+        width: usize,
+        rows: InsertRows,
+    ) -> Result<Vec<GivenRow>> {
+        Ok(match rows {
+            InsertRows::Constant(rows) => rows,
+            InsertRows::Query { mut query, defaults } => {
+                numbers::settle(&mut query, &*self.cluster.schema(), self.cluster, self.deadline).await?;
+                // Without a list of columns, those at the end may be missing.
+                let least = if insert.columns.is_some() { width } else { 1 };
+                let rows = self.rows_within(query, least..=width).await?;
+                let mut given: Vec<GivenRow> =
+                    rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
+                for (row, place) in defaults {
+                    given[row][place] = None;
+                }
+                given
+            }
+        })
+    }
+
     pub(in crate::front) fn inserted(&self, insert: &Insert, schema: &dyn Schema) -> Result<Inserted> {
         let names = Names { schema, text: self.text };
-        let table = names.table(&insert.table)?;
-        arbiters(insert, &table, &names)?;
+        self.inserted_into(names.table(&insert.table)?, insert, &names)
+    }
+
+    pub(in crate::front) fn inserted_into(
+        &self,
+        table: Arc<Table>,
+        insert: &Insert,
+        names: &Names<'_>,
+    ) -> Result<Inserted> {
+        arbiters(insert, &table, names)?;
         let mut columns = match &insert.columns {
             Some(names_of_columns) => names.columns(&table, names_of_columns)?,
             None => table.visible().collect(),

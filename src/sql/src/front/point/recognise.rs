@@ -43,7 +43,7 @@ struct Scope {
 
 impl Scope {
     fn new(schema: &dyn Schema, table: &Name, alias: Option<&Name>) -> Option<Scope> {
-        let found = schema.table(&table.text)?;
+        let found = schema.table(&table.text).filter(|table| !table.is_internal())?;
         Some(Scope { table: found, qualifier: alias.unwrap_or(table).text.clone() })
     }
 
@@ -303,7 +303,7 @@ pub(crate) fn shown_type(ty: ColumnType) -> String {
 
 fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> {
     let InsertSource::Values(values) = &insert.source else { return None };
-    let table = schema.table(&insert.table.text)?;
+    let table = schema.table(&insert.table.text).filter(|table| !table.is_internal())?;
     if insert.returning.is_some() || table.has_hidden_key() {
         return None;
     }

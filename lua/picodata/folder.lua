@@ -1,0 +1,94 @@
+-- The folder of a role: its files, and waiting for them to change.
+
+local ffi = require('ffi')
+local fio = require('fio')
+local socket = require('socket')
+
+local folder = {}
+
+local MIB_MAX, ENTRIES_MAX = 16, 10000
+--- Editors save in several steps: a change is over when nothing follows for this long.
+local QUIET_S = 0.1
+--- IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
+local CHANGES = 0x8 + 0x40 + 0x80 + 0x100 + 0x200
+
+ffi.cdef [[
+    int inotify_init(void);
+    int inotify_add_watch(int fd, const char *path, uint32_t mask);
+    ssize_t read(int fd, void *buffer, size_t count);
+]]
+
+--- Tests, hidden files, and what editors leave behind are no part of a role.
+local function belongs(path)
+    return path ~= 'test' and not fio.basename(path):find('^[.#]') and not path:find('~$')
+end
+
+--- The paths of the files within the folder, and those of its folders with a slash behind them.
+local function walk(root)
+    if not fio.path.is_dir(root) then
+        error(('%s is no folder'):format(root), 0)
+    end
+    local files, folders = {}, {''}
+    for _, inner in ipairs(folders) do
+        for _, name in ipairs(assert(fio.listdir(root .. '/' .. inner))) do
+            local path = inner .. name
+            if belongs(path) and fio.path.is_dir(root .. '/' .. path) then
+                table.insert(folders, path .. '/')
+            elseif belongs(path) and fio.path.is_file(root .. '/' .. path) then
+                table.insert(files, path)
+            end
+            if #files + #folders > ENTRIES_MAX then
+                error(('%s has more than %d files: is it the folder of a role?'):format(root, ENTRIES_MAX), 0)
+            end
+        end
+    end
+    return files, folders
+end
+
+--- The files of a role, {path = content}. Raises what is wrong with the folder.
+function folder.read(root)
+    local files, bytes = {}, 0
+    for _, path in ipairs((walk(root))) do
+        local file, reason = fio.open(root .. '/' .. path, {'O_RDONLY'})
+        if file == nil then
+            error(('%s/%s: %s'):format(root, path, reason), 0)
+        end
+        bytes = bytes + file:stat().size
+        files[path] = bytes <= MIB_MAX * 2 ^ 20 and file:read()
+        file:close()
+        if not files[path] then
+            error(('%s/%s can not be read, or the files have more than %d MiB together'):format(root, path, MIB_MAX), 0)
+        end
+    end
+    return files
+end
+
+--- Writes files, {path = content}, into a folder.
+function folder.write(root, files)
+    for path, content in pairs(files) do
+        assert(fio.mktree(fio.dirname(root .. '/' .. path)))
+        local file = assert(io.open(root .. '/' .. path, 'wb'))
+        assert(file:write(content))
+        assert(file:close())
+    end
+end
+
+--- Calls a function now and after each change in the folder. Does not return.
+function folder.watch(root, on_change)
+    local fd, events = ffi.C.inotify_init(), ffi.new('char[65536]')
+    while true do
+        for _, inner in ipairs(select(2, walk(root))) do
+            if ffi.C.inotify_add_watch(fd, root .. '/' .. inner, CHANGES) < 0 then
+                error(('%s can not be watched: %s'):format(root, require('errno').strerror()), 0)
+            end
+        end
+        on_change()
+        local patience
+        while socket.iowait(fd, 'R', patience) == 'R' do
+            ffi.C.read(fd, events, ffi.sizeof(events))
+            patience = QUIET_S
+        end
+    end
+end
+
+return folder

@@ -1,0 +1,145 @@
+-- `picodata role test`: runs the files in a role's folder `test` against a cluster that is thrown away afterwards.
+
+local digest = require('digest')
+local fiber = require('fiber')
+local fio = require('fio')
+local popen = require('popen')
+local socket = require('socket')
+local yaml = require('yaml')
+local cli = require('picodata.cli')
+local folder = require('picodata.folder')
+local script = require('picodata.script')
+
+local role_test = {}
+
+local START_S, LOOK_S = 60, 0.05
+local INSTANCES_MAX = 8
+
+--- The folders of a role and of those that it needs, which lie beside it, in the order of their deploys.
+local function with_needs(path, found)
+    if not found[path] then
+        local manifest = cli.options(path .. '/role.yaml')
+        found[path] = type(manifest) == 'table' and manifest or {}
+        for _, name in ipairs(type(found[path].needs) == 'table' and found[path].needs or {}) do
+            with_needs(fio.pathjoin(fio.dirname(path), name), found)
+        end
+        table.insert(found, path)
+    end
+    return found
+end
+
+--- How many instances the roles take, two replicasets at least, and options that all their placements fit.
+local function fitting(roles)
+    local count, options = 2, {labels = {}, failure_domain = {}}
+    for _, path in ipairs(roles) do
+        local place = type(roles[path].place) == 'table' and roles[path].place or {copies = roles[path].place}
+        count, options.tier = math.max(count, tonumber(place.copies) or 0), place.tier or options.tier
+        for _, kind in ipairs({'labels', 'failure_domain'}) do
+            for name, value in pairs(type(place[kind]) == 'table' and place[kind] or {}) do
+                options[kind][name] = tostring(value)
+            end
+        end
+    end
+    return math.min(count, INSTANCES_MAX), options
+end
+
+local function free_addresses(count)
+    local probes, addresses = {}, {}
+    for i = 1, count do
+        probes[i] = socket('AF_INET', 'SOCK_STREAM', 'tcp')
+        probes[i]:bind('127.0.0.1', 0)
+        addresses[i] = '127.0.0.1:' .. probes[i]:name().port
+    end
+    for _, probe in ipairs(probes) do probe:close() end
+    return addresses
+end
+
+--- A connection, if all of this many instances own buckets.
+local function connect_when_whole(login, count)
+    local connection, owners = cli.connect(login), 0
+    for _, replicaset in ipairs(connection:call('picodata.status').replicasets) do
+        owners = owners + (replicaset.master ~= nil and replicaset.buckets > 0 and 1 or 0)
+    end
+    return owners == count and connection or connection:close()
+end
+
+--- Starts instances in a folder, adds them to `processes`, and returns a connection.
+local function start(dir, processes, count, options)
+    local addresses, password = free_addresses(count), digest.urandom(16):hex()
+    options.peers, options.admin_password, options.cluster_secret = addresses, 'p' .. password, 's' .. password
+    for i, address in ipairs(addresses) do
+        local base = ('%s/i%d'):format(dir, i)
+        options.name, options.listen, options.data_dir, options.log = 'i' .. i, address, base, base .. '.log'
+        folder.write(dir, {[options.name .. '.yaml'] = yaml.encode(options)})
+        local command = {fio.readlink('/proc/self/exe'), cli.program, 'run', base .. '.yaml'}
+        processes[i] = assert(popen.new(command, {stdin = popen.opts.DEVNULL}))
+    end
+    local login = ('admin:%s@%s'):format(options.admin_password, addresses[1])
+    -- A process that does not listen yet can tell nobody.
+    for _ = 1, START_S / LOOK_S do
+        local has_answered, connection = pcall(connect_when_whole, login, count)
+        if has_answered and connection then return connection end
+        fiber.sleep(LOOK_S)
+    end
+    error('the instances for the tests did not start', 0)
+end
+
+--- `picodata` for tests: each function below it calls the cluster.
+local function remote(connection, name)
+    return setmetatable({}, {
+        __index = function(_, member) return remote(connection, name .. '.' .. member) end,
+        __call = function(_, ...) return connection:call(name, {...}) end,
+    })
+end
+
+--- Runs each file, and each function in the table that it returns. Returns whether all passed.
+local function run_files(paths)
+    local passed, failed = 0, 0
+    local function report(name, is_good, reason)
+        print(is_good and 'ok      ' .. name or ('FAILED  %s\n        %s'):format(name, reason))
+        passed, failed = passed + (is_good and 1 or 0), failed + (is_good and 0 or 1)
+    end
+    for _, path in ipairs(paths) do
+        local file = 'test/' .. fio.basename(path)
+        local is_good, tests = pcall(function()
+            return assert(loadstring(script.decode(assert(io.open(path, 'rb')):read('*a')), '@' .. file))()
+        end)
+        local names = {}
+        for name in pairs(is_good and type(tests) == 'table' and tests or {}) do table.insert(names, name) end
+        table.sort(names)
+        for _, name in ipairs(names) do report(file .. ': ' .. name, pcall(tests[name])) end
+        if #names == 0 then report(file, is_good, tests) end
+    end
+    print(('%d passed, %d failed'):format(passed, failed))
+    return failed == 0
+end
+
+--- Returns the exit status. `config` is the role's own.
+function role_test.run(path, config)
+    path = fio.abspath(path)
+    local roles, paths = with_needs(path, {}), fio.glob(path:gsub('[][*?\\]', '\\%0') .. '/test/*.lua')
+    if #paths == 0 then error(('%s/test has no .lua files'):format(path), 0) end
+    local dir, processes = fio.tempdir(), {}
+    local has_run, outcome = pcall(function()
+        local picodata = remote(start(dir, processes, fitting(roles)), 'picodata')
+        for _, role in ipairs(roles) do
+            picodata.role.deploy(folder.read(role), {config = role == path and config or nil})
+        end
+        rawset(_G, 'picodata', picodata)
+        package.loaded.picodata, package.path = picodata, path .. '/?.lua;' .. package.path
+        return run_files(paths)
+    end)
+    for i, process in ipairs(processes) do
+        process:kill()
+        process:wait()
+        fio.rmtree(('%s/i%d'):format(dir, i))
+    end
+    if has_run and outcome then
+        fio.rmtree(dir)
+        return 0
+    end
+    print('the logs of the instances are in ' .. dir)
+    return has_run and 1 or error(outcome, 0)
+end
+
+return role_test

@@ -1,0 +1,147 @@
+//! The configuration of a role, and the schema that it is checked against. No error quotes a value: it may be secret.
+
+use model::error::missing;
+use model::msgpack::{Reader, write_map_len, write_str};
+use model::options::{Options, entries, items};
+use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::collections::BTreeMap;
+
+const BYTES_MAX: usize = 256 << 10;
+/// Stands for a secret.
+const HIDDEN: &str = "***";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Kind {
+    String,
+    Integer,
+    Number,
+    Boolean,
+    Array,
+    Map,
+}
+
+const KINDS: [(&str, Kind); 6] = [
+    ("string", Kind::String),
+    ("integer", Kind::Integer),
+    ("number", Kind::Number),
+    ("boolean", Kind::Boolean),
+    ("array", Kind::Array),
+    ("map", Kind::Map),
+];
+
+/// One entry of the schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Field {
+    kind: Kind,
+    default: Option<ByteBuf>,
+    is_required: bool,
+    is_secret: bool,
+}
+
+impl Field {
+    pub(super) fn read(map: &[u8]) -> Result<Field> {
+        let options = Options::read(Some(map), &[&["type", "default", "required", "secret"]])?;
+        let field = Field {
+            kind: options.choice("type", &KINDS)?.unwrap_or(Kind::String),
+            default: options.raw("default").map(ByteBuf::from),
+            is_required: options.flag("required")?.unwrap_or(false),
+            is_secret: options.flag("secret")?.unwrap_or(false),
+        };
+        if field.is_secret && field.kind != Kind::String {
+            return Err(Error::new(Code::Config, "a secret has the type string"));
+        }
+        field.default.iter().try_for_each(|value| field.check("default", value))?;
+        Ok(field)
+    }
+
+    fn check(&self, name: &str, value: &[u8]) -> Result<()> {
+        tasks::payload::check(name, value)?;
+        let mut reader = Reader::new(value);
+        let fits = match self.kind {
+            Kind::String => reader.str().is_ok(),
+            Kind::Integer => reader.int().is_ok(),
+            Kind::Number => reader.number().is_ok(),
+            Kind::Boolean => reader.bool().is_ok(),
+            Kind::Array => items(value).is_ok(),
+            Kind::Map => entries(value).is_ok(),
+        };
+        let kind = KINDS.iter().find(|(_, kind)| *kind == self.kind).map_or("", |(name, _)| name);
+        if fits { Ok(()) } else { Err(Error::new(Code::Config, format!("\"{name}\" has to be of the type {kind}"))) }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Config {
+    pub(super) schema: BTreeMap<String, Field>,
+    /// What was set, as MessagePack. Defaults are not here, so that a new version brings its own.
+    pub(super) given: BTreeMap<String, ByteBuf>,
+}
+
+impl Config {
+    /// This schema with the values of `earlier` that it has fields for, changed by a MessagePack map. Nil resets a value.
+    ///
+    /// Errors: `Config`, `Argument`, `LimitExceeded`.
+    pub fn with(&self, earlier: Option<&Config>, changes: &[u8]) -> Result<Config> {
+        let mut config = Config { schema: self.schema.clone(), given: earlier.unwrap_or(self).given.clone() };
+        config.given.retain(|name, _| self.schema.contains_key(name));
+        for (name, value) in entries(changes)? {
+            if !self.schema.contains_key(name) {
+                let names = self.schema.keys().map(String::as_str);
+                return Err(missing(Code::Config, "entry of the configuration named", name, names));
+            }
+            config.given.insert(name.to_owned(), value.to_vec().into());
+        }
+        config.given.retain(|_, value| !Reader::new(value).is_nil());
+        config.values().try_for_each(|(name, field, value)| field.check(name, value))?;
+        let lacks = |(name, field): &(&String, &Field)| field.is_required && config.value(name, field).is_none();
+        if let Some((name, _)) = self.schema.iter().find(lacks) {
+            let error = Error::new(Code::Config, format!("the configuration lacks \"{name}\""));
+            return Err(error.with_hint(format!("give it with the option config, or as {name}=VALUE in the command")));
+        }
+        if config.values().map(|(.., value)| value.len()).sum::<usize>() > BYTES_MAX {
+            return Err(Error::new(
+                Code::LimitExceeded,
+                format!("a configuration has {} KiB at most", BYTES_MAX >> 10),
+            ));
+        }
+        Ok(config)
+    }
+
+    fn value<'a>(&'a self, name: &str, field: &'a Field) -> Option<&'a [u8]> {
+        self.given.get(name).or(field.default.as_ref()).map(|value| value.as_slice())
+    }
+
+    fn values(&self) -> impl Iterator<Item = (&str, &Field, &[u8])> {
+        self.schema.iter().filter_map(|(name, field)| Some((name.as_str(), field, self.value(name, field)?)))
+    }
+
+    /// The MessagePack map that the role gets.
+    pub fn revealed(&self) -> Vec<u8> {
+        self.pack(false)
+    }
+
+    /// The same for people, without secrets.
+    pub fn shown(&self) -> Vec<u8> {
+        self.pack(true)
+    }
+
+    fn pack(&self, hides: bool) -> Vec<u8> {
+        let mut out = Vec::new();
+        write_map_len(&mut out, self.values().count());
+        for (name, field, value) in self.values() {
+            write_str(&mut out, name);
+            if hides && field.is_secret { write_str(&mut out, HIDDEN) } else { out.extend_from_slice(value) }
+        }
+        out
+    }
+
+    /// A text of the role's without the secrets.
+    pub fn scrub(&self, text: &str) -> String {
+        let secrets = self.values().filter(|(_, field, _)| field.is_secret);
+        let secrets =
+            secrets.filter_map(|(.., value)| Reader::new(value).str().ok()).filter(|secret| !secret.is_empty());
+        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
+    }
+}

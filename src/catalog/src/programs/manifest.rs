@@ -1,0 +1,139 @@
+//! What a version of a role says of itself: its `role.yaml`, and what its `init.lua` offers.
+
+use super::Place;
+use super::config::{Config, Field};
+use model::access::ADMIN;
+use model::msgpack::Reader;
+use model::options::{Options, items};
+use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use tasks::{Policy, Schedule};
+
+/// Functions, tasks and schedules of one role, each.
+const MEMBERS_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 63;
+/// Names with a dot behind them mean something else.
+const RESERVED: [&str; 3] = ["picodata", "box", "public"];
+const TIMEOUT_MS_DEFAULT: u64 = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HandlerKind {
+    /// One transaction at the master.
+    Transaction,
+    /// Claimed by the instances that the role is placed on.
+    Compute,
+    /// Claimed by workers outside the cluster.
+    Outside,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handler {
+    pub kind: HandlerKind,
+    pub has_apply: bool,
+    /// The function in C that is its `compute`.
+    pub native: Option<String>,
+    pub policy: Policy,
+}
+
+impl Handler {
+    /// Reads the table of a task, with `true` in the places of functions.
+    fn read(map: &[u8]) -> Result<Handler> {
+        let options = Options::read(Some(map), &[&["run", "compute", "apply"], Policy::OPTIONS])?;
+        let has =
+            |name| options.get(name, || "a function".into(), |mut value| value.bool().ok()).map(|is| is.is_some());
+        let native = options.name("compute").unwrap_or(None).map(str::to_owned);
+        let has_apply = has("apply")?;
+        let kind = match (has("run")?, native.is_some() || has("compute")?) {
+            (true, false) if !has_apply => HandlerKind::Transaction,
+            (true, _) => return Err(Error::new(Code::Argument, "a task has either run, or compute and apply")),
+            (false, true) => HandlerKind::Compute,
+            (false, false) => HandlerKind::Outside,
+        };
+        Ok(Handler { kind, has_apply, native, policy: Policy::read(&options)? })
+    }
+}
+
+/// Names of functions, tasks and schedules are whole: `shop.total`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    pub name: String,
+    pub version: String,
+    pub place: Place,
+    pub needs: BTreeSet<String>,
+    pub config: Config,
+    pub schedules: BTreeMap<String, Schedule>,
+    /// How long each step of the life cycle may take.
+    pub timeout_ms: u64,
+    pub functions: BTreeSet<String>,
+    pub tasks: BTreeMap<String, Handler>,
+    /// Those of `start`, `stop`, `configure`, `check` and `validate` that it has.
+    pub hooks: BTreeSet<String>,
+}
+
+impl Manifest {
+    /// Reads `role.yaml` as MessagePack. Errors: `Config`.
+    pub fn read(yaml: &[u8], now_us: i64) -> Result<Manifest> {
+        let read = || {
+            let known = ["name", "version", "description", "place", "needs", "config", "schedules", "timeout"];
+            let options = Options::read(Some(yaml), &[&known])?;
+            let name = options.required_name("name")?;
+            check_name(name)?;
+            if RESERVED.contains(&name) {
+                return Err(Error::new(Code::Config, format!("the name \"{name}\" is taken: choose another")));
+            }
+            Ok(Manifest {
+                name: name.to_owned(),
+                version: options.required_name("version")?.to_owned(),
+                place: options.raw("place").map_or(Ok(Place::default()), Place::read).map_err(|e| e.about("place"))?,
+                needs: names(options.array("needs")?)?,
+                config: Config { schema: options.map("config", Field::read)?, given: BTreeMap::new() },
+                schedules: members(name, options.map("schedules", |map| Schedule::read(map, ADMIN, now_us))?)?,
+                timeout_ms: options.duration_ms("timeout", 0.01..=3_600.0)?.unwrap_or(TIMEOUT_MS_DEFAULT),
+                functions: BTreeSet::new(),
+                tasks: BTreeMap::new(),
+                hooks: BTreeSet::new(),
+            })
+        };
+        read().map_err(|error| Error { code: Code::Config, ..error.about("role.yaml") })
+    }
+
+    /// Adds what `init.lua` offers: `{functions = {name = true}, tasks = {name = {...}}, hooks = {name, ...}}`.
+    ///
+    /// Errors: `Config`.
+    pub fn offering(self, offers: &[u8]) -> Result<Manifest> {
+        let read = || -> Result<Manifest> {
+            let options = Options::read(Some(offers), &[&["functions", "tasks", "hooks"]])?;
+            Ok(Manifest {
+                functions: members(&self.name, options.map("functions", |_| Ok(()))?)?.into_keys().collect(),
+                tasks: members(&self.name, options.map("tasks", Handler::read)?)?,
+                hooks: names(options.array("hooks")?)?,
+                ..self
+            })
+        };
+        read().map_err(|error| Error { code: Code::Config, ..error.about("init.lua") })
+    }
+}
+
+fn names(array: &[u8]) -> Result<BTreeSet<String>> {
+    items(array)?.into_iter().map(|name| Reader::new(name).str().map(str::to_owned)).collect()
+}
+
+fn members<T>(role: &str, by_name: BTreeMap<String, T>) -> Result<BTreeMap<String, T>> {
+    if by_name.len() > MEMBERS_MAX {
+        return Err(Error::new(
+            Code::Config,
+            format!("a role has {MEMBERS_MAX} functions, tasks and schedules at most"),
+        ));
+    }
+    by_name.into_iter().map(|(name, member)| check_name(&name).map(|()| (format!("{role}.{name}"), member))).collect()
+}
+
+fn check_name(name: &str) -> Result<()> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if is_plain && name.len() <= NAME_BYTES_MAX && name.starts_with(|first: char| !first.is_ascii_digit()) {
+        return Ok(());
+    }
+    Err(Error::new(Code::Config, format!("\"{name}\" is no name"))
+        .with_hint(format!("use up to {NAME_BYTES_MAX} Latin letters, digits and _, and no digit first")))
+}

@@ -1,0 +1,279 @@
+//! The programs that the cluster runs: roles with their files, labels of instances, queues and schedules.
+//!
+//! "Role" is an application's program here; those of `access` are privilege roles.
+
+pub mod config;
+mod manifest;
+pub mod migration;
+mod place;
+mod role;
+#[cfg(test)]
+mod tests;
+
+pub use manifest::{Handler, HandlerKind, Manifest};
+pub use place::{Copies, Labels, Place, Seat, Tenancy};
+pub use role::{Failure, Release, Role, RoleChange, Rollout, Stage, Trouble};
+
+use crate::apply::{Change, Changes, conflict};
+use crate::shared::Shared;
+use crate::state::State;
+use migration::Migration;
+use model::error::missing;
+use model::{Code, Error, InstanceName, Result};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use tasks::{QUEUES_MAX, Queue, QueueChange, Schedule};
+
+/// The files of one version of a role, and of all that are kept.
+pub const FILES_BYTES_MAX: usize = 16 << 20;
+const ARCHIVES_BYTES_MAX: usize = 68 << 20;
+/// Archives that are being uploaded, or whose upload was given up.
+const UPLOADS_MAX: usize = 8;
+const SCHEDULES_MAX: usize = 1_000;
+const LABELS_BYTES_MAX: usize = 4 << 10;
+
+/// The packed files of a role: their hash, and how many pieces they travel in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Archive {
+    pub digest: u64,
+    pub pieces: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Programs {
+    /// The catalog version that last changed anything here.
+    pub version: u64,
+    pub roles: BTreeMap<String, Shared<Role>>,
+    /// The migrations that have run, by role. They outlive it, as its tables do.
+    pub migrated: BTreeMap<String, Vec<Migration>>,
+    pub queues: BTreeMap<String, Queue>,
+    /// Those of roles are named `role.name`.
+    pub schedules: BTreeMap<String, Shared<Schedule>>,
+    pub labels: BTreeMap<InstanceName, Labels>,
+    /// The option `labels` of each instance's last start.
+    pub given_labels: BTreeMap<InstanceName, Labels>,
+    archives: BTreeMap<u64, Vec<Shared<ByteBuf>>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ProgramChange {
+    /// The piece of an archive with this number, from 0.
+    Upload {
+        digest: u64,
+        at: usize,
+        bytes: ByteBuf,
+    },
+    Role {
+        name: String,
+        change: RoleChange,
+    },
+    /// `are_given`: they are the instance's option.
+    SetLabels {
+        instance: InstanceName,
+        labels: Labels,
+        are_given: bool,
+    },
+    SetQueue {
+        name: String,
+        change: QueueChange,
+    },
+    /// None drops it.
+    SetSchedule {
+        name: String,
+        schedule: Option<Box<Schedule>>,
+    },
+}
+
+impl ProgramChange {
+    /// Whether a person has asked for it.
+    pub fn is_administrative(&self) -> bool {
+        match self {
+            ProgramChange::Upload { .. } => false,
+            ProgramChange::Role { change, .. } => change.is_administrative(),
+            _ => true,
+        }
+    }
+}
+
+/// Without configurations and arguments, which may be secret.
+impl fmt::Display for ProgramChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ProgramChange::Upload { digest, at, .. } => write!(f, "piece {at} of archive {digest:016x}"),
+            ProgramChange::Role { name, change } => write!(f, "role {name}: {change}"),
+            ProgramChange::SetLabels { instance, labels, .. } => write!(f, "{instance} has the labels {labels:?}"),
+            ProgramChange::SetQueue { name, .. } => write!(f, "change queue {name}"),
+            ProgramChange::SetSchedule { name, schedule: Some(_) } => write!(f, "set schedule {name}"),
+            ProgramChange::SetSchedule { name, schedule: None } => write!(f, "drop schedule {name}"),
+        }
+    }
+}
+
+impl Programs {
+    /// Errors: `NoSuchRole` with the nearest name.
+    pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
+        let names = self.roles.keys().map(String::as_str);
+        self.roles.get(name).ok_or_else(|| missing(Code::NoSuchRole, "role", name, names))
+    }
+
+    /// The role that a name such as `shop.total` begins with.
+    pub fn role_of(&self, name: &str) -> Option<&Shared<Role>> {
+        self.roles.get(name.split_once('.')?.0)
+    }
+
+    /// Whether some version of a role has had a function or task of this name.
+    pub fn exports(&self, name: &str) -> bool {
+        self.role_of(name).is_some_and(|role| role.exported.contains(name))
+    }
+
+    /// The handler of a task, in a version that runs or is on its way.
+    pub fn handler(&self, name: &str) -> Option<&Handler> {
+        self.role_of(name)?.live().find_map(|release| release.manifest.tasks.get(name))
+    }
+
+    /// The manifests of all versions that run or are on their way.
+    pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
+        self.roles.values().flat_map(|role| role.live()).map(|release| &release.manifest)
+    }
+
+    /// The functions that clients call by name.
+    pub fn functions(&self) -> BTreeSet<&str> {
+        self.manifests().flat_map(|manifest| &manifest.functions).map(String::as_str).collect()
+    }
+
+    /// The functions in C that are the `compute` of tasks.
+    pub fn natives(&self) -> BTreeSet<&str> {
+        let handlers = self.manifests().flat_map(|manifest| manifest.tasks.values());
+        handlers.filter_map(|handler| handler.native.as_deref()).collect()
+    }
+
+    /// Errors: `Conflict` when not all of its pieces are here.
+    pub fn pieces(&self, archive: Archive) -> Result<&[Shared<ByteBuf>]> {
+        let pieces = self.archives.get(&archive.digest).filter(|pieces| pieces.len() == archive.pieces);
+        pieces.map(Vec::as_slice).ok_or_else(|| conflict("the role's files are not in the catalog any more".into()))
+    }
+
+    /// The same with the hashes of archives in place of their bytes, for a digest.
+    pub(crate) fn without_files(&self) -> Programs {
+        Programs { archives: self.archives.keys().map(|digest| (*digest, Vec::new())).collect(), ..self.clone() }
+    }
+
+    fn used_archives(&self) -> BTreeSet<u64> {
+        self.roles.values().flat_map(|role| role.archives()).map(|archive| archive.digest).collect()
+    }
+
+    fn upload(&mut self, digest: u64, at: usize, bytes: &ByteBuf) -> Result<()> {
+        let present = self.archives.get(&digest).map_or(0, Vec::len);
+        if at != present {
+            return if at < present { Ok(()) } else { Err(conflict("too many deploys ran at once".into())) };
+        }
+        self.archives.entry(digest).or_default().push(Shared::new(bytes.clone()));
+        let fits =
+            |all: &Self| all.archives.values().flatten().map(|piece| piece.len()).sum::<usize>() <= ARCHIVES_BYTES_MAX;
+        let used = self.used_archives();
+        if !fits(self) || self.archives.len() > used.len() + UPLOADS_MAX {
+            self.archives.retain(|other, _| *other == digest || used.contains(other));
+        }
+        if fits(self) {
+            return Ok(());
+        }
+        let message =
+            format!("the present and previous files of all roles have {} MiB at most", ARCHIVES_BYTES_MAX >> 20);
+        Err(Error::new(Code::LimitExceeded, message).with_hint("keep data in tables, or drop a role"))
+    }
+
+    fn set_labels(&mut self, instance: &InstanceName, labels: &Labels, are_given: bool) -> Result<()> {
+        if labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > LABELS_BYTES_MAX {
+            return Err(Error::new(Code::LimitExceeded, format!("labels have {LABELS_BYTES_MAX} bytes at most")));
+        }
+        self.labels.insert(instance.clone(), labels.clone());
+        if are_given {
+            self.given_labels.insert(instance.clone(), labels.clone());
+        }
+        Ok(())
+    }
+
+    fn set_queue(&mut self, name: &str, change: QueueChange) -> Result<()> {
+        model::table::check_name("queue", name)?;
+        let queue = change.applied_to(self.queues.remove(name).unwrap_or_default());
+        if self.queues.len() >= QUEUES_MAX {
+            return Err(Error::new(Code::LimitExceeded, format!("{QUEUES_MAX} queues have settings already")));
+        }
+        self.queues.extend((queue != Queue::default()).then(|| (name.to_owned(), queue)));
+        Ok(())
+    }
+
+    fn set_schedule(&mut self, name: &str, schedule: Option<&Schedule>) -> Result<()> {
+        model::table::check_name("schedule", name)?;
+        if name.contains('.') {
+            let error = Error::new(Code::Argument, "schedules with a dot in their names belong to roles");
+            return Err(error.with_hint("choose another name, or change role.yaml and deploy"));
+        }
+        match (schedule, self.schedules.remove(name)) {
+            (None, None) => Err(missing(Code::NoSuchTask, "schedule", name, self.schedules.keys().map(String::as_str))),
+            (None, Some(_)) => Ok(()),
+            (Some(_), None) if self.schedules.len() >= SCHEDULES_MAX => {
+                Err(Error::new(Code::LimitExceeded, format!("there are {SCHEDULES_MAX} schedules already")))
+            }
+            (Some(schedule), earlier) => {
+                self.schedules.insert(name.to_owned(), Shared::new(schedule.replacing(earlier.as_deref())));
+                Ok(())
+            }
+        }
+    }
+
+    /// Makes the schedules of a role these.
+    fn set_schedules_of(&mut self, role: &str, schedules: &BTreeMap<String, Schedule>) {
+        let is_its = |name: &String| name.split_once('.').is_some_and(|(of, _)| of == role);
+        let earlier: BTreeMap<_, _> = self.schedules.extract_if(.., |name, _| is_its(name)).collect();
+        for (name, schedule) in schedules {
+            let schedule = schedule.replacing(earlier.get(name).map(|earlier| &**earlier));
+            self.schedules.insert(name.clone(), Shared::new(schedule));
+        }
+    }
+}
+
+impl State {
+    pub(crate) fn change_programs(&mut self, change: &ProgramChange, version: u64) -> Changes {
+        // Worked on beside the state: a change that fails in the middle leaves nothing.
+        let mut programs = Programs::clone(&self.programs);
+        match change {
+            ProgramChange::Upload { digest, at, bytes } => programs.upload(*digest, *at, bytes),
+            ProgramChange::Role { name, change } => programs.change_role(self, name, change, version),
+            ProgramChange::SetLabels { instance, labels, are_given } => {
+                self.topology.instance(instance).and_then(|_| programs.set_labels(instance, labels, *are_given))
+            }
+            ProgramChange::SetQueue { name, change } => programs.set_queue(name, *change),
+            ProgramChange::SetSchedule { name, schedule } => programs.set_schedule(name, schedule.as_deref()),
+        }?;
+        self.set_programs(programs, version);
+        Ok(vec![Change::Programs])
+    }
+
+    /// After each change of the catalog: seats and roll-outs follow the instances that are online. That needs no leader.
+    pub(crate) fn settle_roles(&mut self) {
+        let settled: Vec<Role> = self.programs.roles.values().filter_map(|role| role.settled(self)).collect();
+        if !settled.is_empty() {
+            let mut programs = Programs::clone(&self.programs);
+            settled.into_iter().for_each(|role| programs.put_role(role));
+            self.set_programs(programs, self.version);
+        }
+    }
+
+    /// Takes over changed programs, and forgets the files and the rights of what is gone.
+    fn set_programs(&mut self, mut programs: Programs, version: u64) {
+        let before = self.programs.arc();
+        for unused in before.used_archives().difference(&programs.used_archives()) {
+            programs.archives.remove(unused);
+        }
+        let dropped = before.roles.values().filter(|role| !programs.roles.contains_key(&role.name));
+        self.disown(dropped.flat_map(|role| role.exported.iter().cloned().map(crate::access::Object::Program)));
+        if before.functions() != programs.functions() || before.natives() != programs.natives() {
+            let access = self.access.make_mut();
+            (access.version, access.logins_version) = (version, version);
+        }
+        self.programs = Shared::new(Programs { version, ..programs });
+    }
+}

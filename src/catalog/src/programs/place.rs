@@ -1,0 +1,152 @@
+//! Where a role's `start` and `compute` run.
+
+use crate::state::State;
+use crate::topology::Instance;
+use model::msgpack::Reader;
+use model::options::{Options, texts};
+use model::{Code, Error, InstanceName, Result, TierName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub type Labels = BTreeMap<String, String>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Copies {
+    #[default]
+    All,
+    Masters,
+    /// Never two: see `Tenancy`.
+    One,
+    Count(usize),
+}
+
+impl Copies {
+    const TAKES: &str = "all, masters, one, or a number from 1";
+
+    fn read(mut value: Reader<'_>) -> Option<Copies> {
+        match value.clone().str() {
+            Ok("all") => Some(Copies::All),
+            Ok("masters") => Some(Copies::Masters),
+            Ok("one") => Some(Copies::One),
+            _ => value.uint().ok().filter(|count| *count > 0).map(|count| Copies::Count(count as usize)),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    pub copies: Copies,
+    tier: Option<TierName>,
+    failure_domain: Labels,
+    labels: Labels,
+}
+
+impl Place {
+    pub(super) fn read(value: &[u8]) -> Result<Place> {
+        if let Some(copies) = Copies::read(Reader::new(value)) {
+            return Ok(Place { copies, ..Place::default() });
+        }
+        if Reader::new(value).map_len().is_err() {
+            return Err(Error::new(Code::Argument, format!("it takes a map, or {}", Copies::TAKES)));
+        }
+        let options = Options::read(Some(value), &[&["copies", "tier", "failure_domain", "labels"]])?;
+        let map = |name| options.raw(name).map_or(Ok(Labels::new()), texts);
+        Ok(Place {
+            copies: options.get("copies", || Copies::TAKES.into(), Copies::read)?.unwrap_or_default(),
+            tier: options.name("tier")?.map(TierName::from),
+            failure_domain: map("failure_domain")?,
+            labels: map("labels")?,
+        })
+    }
+
+    /// The instances that it may be on, online or not.
+    pub(super) fn fitting<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s Instance> {
+        let has = |all: Option<&Labels>, wanted: &Labels| {
+            wanted.iter().all(|(name, value)| all.and_then(|all| all.get(name)) == Some(value))
+        };
+        state.topology.instances.values().filter(move |instance| {
+            instance.stays()
+                && self.tier.as_ref().is_none_or(|tier| *tier == instance.tier)
+                && has(Some(&instance.failure_domain), &self.failure_domain)
+                && has(state.programs.labels.get(&instance.name), &self.labels)
+        })
+    }
+
+    /// Errors: `Config` when the cluster has too few instances that fit.
+    pub(super) fn check(&self, state: &State) -> Result<()> {
+        let wanted = if let Copies::Count(count) = self.copies { count } else { 1 };
+        match self.fitting(state).count() {
+            fitting if fitting >= wanted => Ok(()),
+            fitting => {
+                let message =
+                    format!("place: {fitting} instances have this tier, domain and labels; it takes {wanted}");
+                Err(Error::new(Code::Config, message)
+                    .with_hint("add instances, or label them with picodata.set_labels"))
+            }
+        }
+    }
+
+    /// The online instances that a role of this name is best on: as far apart as their failure domains allow, and
+    /// otherwise by rendezvous hashing, so that an instance that comes or goes moves few copies.
+    pub(super) fn choose<'s>(&self, state: &'s State, role: &str) -> Vec<&'s Instance> {
+        let mut left: Vec<&Instance> = self.fitting(state).filter(|instance| instance.is_online()).collect();
+        let master = |of: &Instance| state.topology.replicasets.get(&of.replicaset)?.master.as_ref();
+        let count = match self.copies {
+            Copies::All => return left,
+            Copies::Masters => return left.into_iter().filter(|one| master(one) == Some(&one.name)).collect(),
+            Copies::One => 1,
+            Copies::Count(count) => count.min(left.len()),
+        };
+        left.sort_by_key(|instance| xxh3_64_with_seed(role.as_bytes(), instance.raft_id));
+        let (mut chosen, mut used) = (Vec::new(), BTreeMap::<(&String, &String), usize>::new());
+        for _ in 0..count {
+            let shared =
+                |at: &usize| left[*at].failure_domain.iter().filter_map(|domain| used.get(&domain)).sum::<usize>();
+            let Some(best) = (0..left.len()).min_by_key(shared).map(|at| left.remove(at)) else { break };
+            best.failure_domain.iter().for_each(|domain| *used.entry(domain).or_default() += 1);
+            chosen.push(best);
+        }
+        chosen
+    }
+}
+
+/// The process that a role with `place: one` is on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seat {
+    pub instance: InstanceName,
+    pub incarnation: u64,
+    /// The catalog version that gave it.
+    pub number: u64,
+}
+
+/// When the holder of a seat may run the role, in milliseconds of its own monotonic clock.
+///
+/// The holder reads the seat through Raft again and again, and runs for one lease from the beginning of each read. A read
+/// that begins after the seat was given to another sees that. So the other one, who waits a little longer than a lease
+/// from its first read, never meets it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tenancy {
+    seat: u64,
+    pub from_ms: u64,
+    pub until_ms: u64,
+}
+
+impl Tenancy {
+    /// Outlasts an election.
+    pub const LEASE_MS: u64 = 2_000;
+    /// For clocks that differ in speed, and for the old holder to stop.
+    const MARGIN_MS: u64 = 300;
+
+    /// A read that began at one time and ended at the other has found the seat to be this process's.
+    pub fn confirm(&mut self, seat: &Seat, began_ms: u64, now_ms: u64) {
+        if std::mem::replace(&mut self.seat, seat.number) != seat.number {
+            self.from_ms = now_ms + Self::LEASE_MS + Self::MARGIN_MS;
+        }
+        self.until_ms = began_ms + Self::LEASE_MS;
+    }
+
+    pub fn holds(&self, now_ms: u64) -> bool {
+        (self.from_ms..self.until_ms).contains(&now_ms)
+    }
+}

@@ -1,0 +1,442 @@
+//! A role, and the roll-out of a version of it. Instances take their turns by themselves; the log keeps them in order:
+//!
+//! ```text
+//! Deploy            the version is on its way; the Raft leader runs its migrations
+//! Begin i1          i1 starts it beside the old one
+//! Switched i1       it was healthy for `settle`: i1 gives it new calls
+//! Begin i2, ...     when no online instance is left, it is the current version
+//! Report i2 ...     or: a trouble of the new version, or the end of i2 in its turn, takes all back
+//! ```
+
+use super::config::Config;
+use super::migration::{Migration, Progress, Script};
+use super::{Archive, Copies, Manifest, Programs, Seat};
+use crate::apply::conflict;
+use crate::shared::Shared;
+use crate::state::State;
+use crate::topology::Instance;
+use model::{Code, Error, InstanceName, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+const ROLES_MAX: usize = 100;
+/// Versions of a role whose files are remembered by their hashes.
+const VERSIONS_MAX: usize = 100;
+
+/// A version of a role as it was deployed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// The catalog version of its deploy.
+    pub number: u64,
+    pub manifest: Manifest,
+    pub archive: Archive,
+    pub migrations: Vec<Migration>,
+}
+
+impl Release {
+    pub fn is_exclusive(&self) -> bool {
+        self.manifest.place.copies == Copies::One
+    }
+}
+
+/// What went wrong on an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trouble {
+    /// Such as `start`, or the name of a migration.
+    pub step: String,
+    pub error: String,
+}
+
+/// Why a roll-out was taken back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub rollout: u64,
+    pub version: String,
+    pub instance: InstanceName,
+    pub trouble: Trouble,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Failure { version, instance, trouble: Trouble { step, error }, .. } = self;
+        write!(f, "version {version} failed on {instance} in {step}: {error}")
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// Migrations run, up before the instances, or down after them or after a failure.
+    Migrating(Script),
+    Switching,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// The catalog version that began it.
+    pub id: u64,
+    pub to: Shared<Release>,
+    pub stage: Stage,
+    pub settle_ms: u64,
+    /// The instance that tries the version just now, and its incarnation.
+    pub turn: Option<(InstanceName, u64)>,
+    pub switched: BTreeSet<InstanceName>,
+    /// What is migrated down when all have switched.
+    pub afterwards: Option<Script>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Role {
+    pub name: String,
+    /// None until a first roll-out has succeeded.
+    pub current: Option<Shared<Release>>,
+    pub previous: Option<Shared<Release>>,
+    pub rollout: Option<Rollout>,
+    /// Of the last roll-out that is over.
+    pub failure: Option<Failure>,
+    /// The instances on which the current version is unhealthy.
+    pub troubles: BTreeMap<InstanceName, Trouble>,
+    pub seat: Option<Seat>,
+    /// The functions and tasks of all versions so far: rights on them last as long as the role.
+    pub exported: BTreeSet<String>,
+    /// The last versions that were current, with the hashes of their files.
+    versions: Vec<(String, u64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum RoleChange {
+    Deploy {
+        release: Box<Release>,
+        settle_ms: u64,
+    },
+    /// Goes to the previous version, or takes back the roll-out that is under way, as asked at this instance.
+    Rollback {
+        down: bool,
+        at: InstanceName,
+    },
+    /// Holds if the configuration still is `before`.
+    Configure {
+        before: Config,
+        config: Config,
+    },
+    Drop {
+        forgets_migrations: bool,
+    },
+    Begin {
+        rollout: u64,
+        instance: InstanceName,
+        incarnation: u64,
+    },
+    Switched {
+        rollout: u64,
+        instance: InstanceName,
+    },
+    /// The health of a version, by its number.
+    Report {
+        release: u64,
+        instance: InstanceName,
+        trouble: Option<Trouble>,
+    },
+    Migrate {
+        ticket: u64,
+        progress: Progress,
+    },
+}
+
+impl RoleChange {
+    pub(super) fn is_administrative(&self) -> bool {
+        use RoleChange::{Configure, Deploy, Drop, Rollback};
+        matches!(self, Deploy { .. } | Rollback { .. } | Configure { .. } | Drop { .. })
+    }
+}
+
+impl fmt::Display for RoleChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RoleChange::Deploy { release, .. } => write!(f, "deploy {}", release.manifest.version),
+            RoleChange::Rollback { down, .. } => write!(f, "roll back{}", if *down { " with the schema" } else { "" }),
+            RoleChange::Configure { .. } => f.write_str("configure"),
+            RoleChange::Drop { .. } => f.write_str("drop"),
+            RoleChange::Begin { instance, .. } => write!(f, "{instance} tries the new version"),
+            RoleChange::Switched { instance, .. } => write!(f, "{instance} has switched"),
+            RoleChange::Report { instance, trouble: None, .. } => write!(f, "healthy on {instance}"),
+            RoleChange::Report { instance, trouble: Some(trouble), .. } => {
+                write!(f, "{} fails on {instance}", trouble.step)
+            }
+            RoleChange::Migrate { .. } => f.write_str("migrate"),
+        }
+    }
+}
+
+impl Role {
+    /// The current version, and the one that is on its way.
+    pub fn live(&self) -> impl Iterator<Item = &Shared<Release>> {
+        self.current.iter().chain(self.rollout.iter().map(|rollout| &rollout.to))
+    }
+
+    pub(super) fn archives(&self) -> impl Iterator<Item = Archive> {
+        let releases = self.live().chain(&self.previous).map(|release| release.archive);
+        releases.chain(self.script().map(|script| script.archive))
+    }
+
+    /// The migrations that are running.
+    pub fn script(&self) -> Option<&Script> {
+        if let Stage::Migrating(script) = &self.rollout.as_ref()?.stage { Some(script) } else { None }
+    }
+
+    /// The roll-out, while instances take their turns.
+    pub fn switching(&self) -> Option<&Rollout> {
+        self.rollout.as_ref().filter(|rollout| rollout.stage == Stage::Switching)
+    }
+
+    /// The version that takes new calls on an instance.
+    pub fn release_on(&self, instance: &InstanceName) -> Option<&Shared<Release>> {
+        let switched = self.switching().filter(|rollout| rollout.switched.contains(instance));
+        switched.map(|rollout| &rollout.to).or(self.current.as_ref())
+    }
+
+    /// The instances on which a version is to be started.
+    pub fn holders<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
+        match release.is_exclusive() {
+            true => self.seat.iter().filter_map(|seat| state.topology.instances.get(&seat.instance)).collect(),
+            false => release.manifest.place.choose(state, &self.name),
+        }
+    }
+
+    pub fn is_held_by(&self, state: &State, release: &Release, instance: &InstanceName) -> bool {
+        self.holders(state, release).iter().any(|holder| holder.name == *instance)
+    }
+
+    /// Whose turn is next. Those that start the version go first: a bad one is found before anybody serves it.
+    pub fn next_turn<'s>(&self, state: &'s State) -> Option<&'s Instance> {
+        let rollout = self.switching()?;
+        let mut all = self.holders(state, &rollout.to).into_iter().chain(state.topology.instances.values());
+        all.find(|instance| instance.is_online() && !rollout.switched.contains(&instance.name))
+    }
+
+    /// The troubles of instances that are online.
+    pub fn present_troubles(&self, state: &State) -> impl Iterator<Item = (&InstanceName, &Trouble)> {
+        self.troubles.iter().filter(|(name, _)| state.topology.instances.get(name).is_some_and(Instance::is_online))
+    }
+
+    /// One word for people.
+    pub fn condition(&self, state: &State) -> &'static str {
+        match &self.current {
+            _ if self.script().is_some() => "migrating",
+            _ if self.rollout.is_some() => "deploying",
+            None => "failed",
+            Some(_) if self.present_troubles(state).next().is_some() => "unhealthy",
+            Some(release) if self.holders(state, release).is_empty() => "unplaced",
+            Some(_) => "healthy",
+        }
+    }
+
+    /// The role as it has to be with the instances of this state; None when it is so.
+    pub(super) fn settled(&self, state: &State) -> Option<Role> {
+        let mut role = self.switching().and_then(|rollout| match &rollout.turn {
+            Some((instance, incarnation)) if !state.topology.is_alive(instance, *incarnation) => {
+                let error = "the instance went away while it tried this version".into();
+                Some(self.clone().taken_back(instance, Trouble { step: "start".into(), error }))
+            }
+            None if !rollout.switched.is_empty() && self.next_turn(state).is_none() => Some(self.finished(rollout)),
+            _ => None,
+        });
+        let seat = role.as_ref().unwrap_or(self).due_seat(state);
+        if seat != self.seat {
+            role.get_or_insert_with(|| self.clone()).seat = seat;
+        }
+        role
+    }
+
+    /// The seat stays as long as its process lives and fits.
+    fn due_seat(&self, state: &State) -> Option<Seat> {
+        let place = &self.live().find(|release| release.is_exclusive())?.manifest.place;
+        let stays = |seat: &Seat| {
+            state.topology.is_alive(&seat.instance, seat.incarnation)
+                && place.fitting(state).any(|instance| instance.name == seat.instance)
+        };
+        self.seat.clone().filter(stays).or_else(|| {
+            let next = place.choose(state, &self.name).pop()?;
+            Some(Seat { instance: next.name.clone(), incarnation: next.incarnation, number: state.version })
+        })
+    }
+
+    fn finished(&self, rollout: &Rollout) -> Role {
+        let mut role = Role { failure: None, troubles: BTreeMap::new(), ..self.clone() };
+        let replaced = role.current.replace(rollout.to.clone());
+        // A second rollback must not bring back what the first one took away.
+        role.previous = replaced.filter(|replaced| replaced.number < rollout.to.number);
+        let down = |script| Rollout { stage: Stage::Migrating(script), afterwards: None, ..rollout.clone() };
+        role.rollout = rollout.afterwards.clone().map(down);
+        role.versions.insert(0, (rollout.to.manifest.version.clone(), rollout.to.archive.digest));
+        role.versions.truncate(VERSIONS_MAX);
+        role
+    }
+
+    pub(super) fn note_failure(&mut self, instance: &InstanceName, trouble: Trouble) {
+        let Some(Rollout { id, to, .. }) = &self.rollout else { return };
+        let (version, instance) = (to.manifest.version.clone(), instance.clone());
+        self.failure = Some(Failure { rollout: *id, version, instance, trouble });
+    }
+
+    fn taken_back(mut self, instance: &InstanceName, trouble: Trouble) -> Role {
+        self.note_failure(instance, trouble);
+        Role { rollout: None, ..self }
+    }
+
+    /// Errors: `Conflict` while a roll-out is under way.
+    fn check_at_rest(&self) -> Result<()> {
+        let Some(rollout) = &self.rollout else { return Ok(()) };
+        let message = format!("version {} of role \"{}\" is being deployed", rollout.to.manifest.version, self.name);
+        Err(conflict(message).with_hint("wait for its end, or take it back with rollback"))
+    }
+
+    fn roll_out(&mut self, to: Shared<Release>, stage: Stage, settle_ms: u64, id: u64) -> &mut Rollout {
+        let switched = BTreeSet::new();
+        self.rollout.insert(Rollout { id, to, stage, settle_ms, turn: None, switched, afterwards: None })
+    }
+
+    /// The roll-out with this id, if this instance has the turn; with None, if nobody has.
+    fn in_turn(&mut self, id: u64, of: Option<&InstanceName>) -> Result<&mut Rollout> {
+        let has_turn = |rollout: &Rollout| rollout.turn.as_ref().map(|(instance, _)| instance) == of;
+        let rollout =
+            self.rollout.as_mut().filter(|one| one.id == id && one.stage == Stage::Switching && has_turn(one));
+        rollout.ok_or_else(|| conflict("it is not this instance's turn".into()))
+    }
+
+    fn reported(mut self, release: u64, instance: &InstanceName, trouble: Option<&Trouble>) -> Role {
+        let is_new = self.switching().is_some_and(|rollout| rollout.to.number == release);
+        match trouble.cloned() {
+            Some(trouble) if is_new => return self.taken_back(instance, trouble),
+            None => _ = self.troubles.remove(instance),
+            Some(_) if self.current.as_ref().is_none_or(|current| current.number != release) => {}
+            Some(trouble) => _ = self.troubles.insert(instance.clone(), trouble),
+        }
+        self
+    }
+}
+
+impl Programs {
+    pub(super) fn change_role(&mut self, state: &State, name: &str, change: &RoleChange, version: u64) -> Result<()> {
+        let mut role = match (self.role(name), change) {
+            (Err(_), RoleChange::Deploy { .. }) => Role { name: name.to_owned(), ..Role::default() },
+            (known, _) => Role::clone(known?),
+        };
+        match change {
+            RoleChange::Deploy { release, settle_ms } => {
+                let script = self.check_deploy(state, release)?;
+                self.pieces(release.archive)?;
+                role.exported.extend(release.manifest.functions.iter().chain(release.manifest.tasks.keys()).cloned());
+                let to = Shared::new(Release { number: version, ..Release::clone(release) });
+                role.roll_out(to, script.map_or(Stage::Switching, Stage::Migrating), *settle_ms, version);
+            }
+            RoleChange::Rollback { down: false, at } if role.switching().is_some() => {
+                role = role.taken_back(at, Trouble { step: "rollback".into(), error: "taken back on request".into() });
+            }
+            RoleChange::Rollback { down, .. } => self.roll_back(state, &mut role, *down, version)?,
+            RoleChange::Configure { before, config } => {
+                role.check_at_rest()?;
+                let current = role.current.as_mut().filter(|current| current.manifest.config == *before);
+                let current = current.ok_or_else(|| conflict("the role was changed meanwhile".into()))?;
+                current.make_mut().manifest.config.clone_from(config);
+            }
+            RoleChange::Drop { forgets_migrations } => return self.drop_role(&role, *forgets_migrations),
+            RoleChange::Begin { rollout, instance, incarnation } => {
+                if !state.topology.is_alive(instance, *incarnation) {
+                    return Err(conflict(format!("instance \"{instance}\" is not online")));
+                }
+                role.in_turn(*rollout, None)?.turn = Some((instance.clone(), *incarnation));
+            }
+            RoleChange::Switched { rollout, instance } => {
+                let rollout = role.in_turn(*rollout, Some(instance))?;
+                rollout.turn = None;
+                rollout.switched.insert(instance.clone());
+            }
+            RoleChange::Report { release, instance, trouble } => {
+                role = role.reported(*release, instance, trouble.as_ref());
+            }
+            RoleChange::Migrate { ticket, progress } => self.migrate(state, &mut role, *ticket, progress)?,
+        }
+        self.put_role(role);
+        Ok(())
+    }
+
+    pub(super) fn put_role(&mut self, role: Role) {
+        if let Some(current) = &role.current {
+            self.set_schedules_of(&role.name, &current.manifest.schedules);
+        }
+        self.roles.insert(role.name.clone(), Shared::new(role));
+    }
+
+    /// Whether a version can be deployed; returns the migrations that it brings.
+    ///
+    /// Errors: `Conflict`, `AlreadyExists`, `NoSuchRole`, `Config`, `LimitExceeded`.
+    pub fn check_deploy(&self, state: &State, release: &Release) -> Result<Option<Script>> {
+        let Manifest { name, version, place, .. } = &release.manifest;
+        if let Some(role) = self.roles.get(name) {
+            role.check_at_rest()?;
+            if role.versions.iter().any(|(known, digest)| known == version && *digest != release.archive.digest) {
+                let message = format!("version {version} of role \"{name}\" exists with other files");
+                return Err(Error::new(Code::AlreadyExists, message).with_hint("raise the version in role.yaml"));
+            }
+        } else if self.roles.len() >= ROLES_MAX {
+            return Err(Error::new(Code::LimitExceeded, format!("a cluster has {ROLES_MAX} roles at most")));
+        }
+        let is_its = |routine: &&String| routine.split_once('.').is_some_and(|(of, _)| of == name);
+        if let Some(routine) = state.schema.routines.keys().find(is_its) {
+            let error = Error::new(Code::AlreadyExists, format!("routine \"{routine}\" has a name of this role"));
+            return Err(error.with_hint("rename one of the two"));
+        }
+        self.check_needs(&release.manifest)?;
+        place.check(state)?;
+        Script::up(state, release)
+    }
+
+    fn check_needs(&self, manifest: &Manifest) -> Result<()> {
+        let name = &manifest.name;
+        let (mut seen, mut left) = (BTreeSet::new(), vec![(name.clone(), manifest)]);
+        while let Some((path, manifest)) = left.pop() {
+            for needed in manifest.needs.iter().filter(|needed| seen.insert(*needed)) {
+                let path = format!("{path} needs {needed}");
+                if needed == name {
+                    return Err(Error::new(Code::Config, format!("roles need one another in a circle: {path}")));
+                }
+                let Some(role) = self.roles.get(needed).filter(|role| role.current.is_some()) else {
+                    let error = Error::new(Code::NoSuchRole, format!("{path}, which is not deployed"));
+                    return Err(error.with_hint(format!("deploy {needed} first")));
+                };
+                left.extend(role.live().map(|release| (path.clone(), &release.manifest)));
+            }
+        }
+        Ok(())
+    }
+
+    fn roll_back(&self, state: &State, role: &mut Role, down: bool, version: u64) -> Result<()> {
+        role.check_at_rest()?;
+        let (Some(current), Some(previous)) = (&role.current, role.previous.clone()) else {
+            let error = Error::new(Code::NoSuchRole, format!("role \"{}\" has no previous version", role.name));
+            return Err(error.with_hint("deploy the version that you want"));
+        };
+        self.check_needs(&previous.manifest)?;
+        let afterwards = if down { Script::down(state, current, &previous)? } else { None };
+        role.roll_out(previous, Stage::Switching, 0, version).afterwards = afterwards;
+        Ok(())
+    }
+
+    fn drop_role(&mut self, role: &Role, forgets_migrations: bool) -> Result<()> {
+        role.check_at_rest()?;
+        let name = &role.name;
+        self.roles.remove(name);
+        self.set_schedules_of(name, &BTreeMap::new());
+        let needing = self.manifests().find(|other| other.needs.contains(name)).map(|other| ("role", &other.name));
+        let mut using = self.schedules.iter().filter(|(_, schedule)| role.exported.contains(&schedule.submission.task));
+        if let Some((kind, user)) = needing.or(using.next().map(|(schedule, _)| ("schedule", schedule))) {
+            let error = Error::new(Code::InUse, format!("{kind} \"{user}\" needs role \"{name}\""));
+            return Err(error.with_hint("drop that first"));
+        }
+        if forgets_migrations {
+            self.migrated.remove(name);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,1 @@
+//! Roll-outs, seats and migrations.

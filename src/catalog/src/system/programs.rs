@@ -1,0 +1,91 @@
+//! Roles, schedules, queues and tasks.
+
+use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
+use crate::programs::Role;
+use crate::state::State;
+use model::{ColumnType, Value};
+use tasks::schedule::Timing;
+use tasks::{Queue, Schedule};
+
+pub const TABLES: &[SystemTable] = &[
+    SystemTable::own(
+        "_pico_role",
+        &[
+            ("name", TEXT),
+            ("version", TEXT),
+            ("state", TEXT),
+            ("instances", TEXT),
+            ("next_version", TEXT),
+            ("previous_version", TEXT),
+            ("functions", TEXT),
+            ("tasks", TEXT),
+        ],
+        |state, _| state.programs.roles.values().map(|one| role(state, one)).collect(),
+    ),
+    SystemTable::own(
+        "_pico_schedule",
+        &[
+            ("name", TEXT),
+            ("task", TEXT),
+            ("on_table", TEXT),
+            ("cron", TEXT),
+            ("zone", TEXT),
+            ("every", ColumnType::Double),
+            ("missed", TEXT),
+            ("overlap", BOOLEAN),
+            ("owner", TEXT),
+        ],
+        |state, _| state.programs.schedules.iter().map(|(name, one)| schedule(state, name, one)).collect(),
+    ),
+    SystemTable::own(
+        "_pico_queue",
+        &[
+            ("name", TEXT),
+            ("weight", NUMBER),
+            ("running_max", NUMBER),
+            ("waiting_max", NUMBER),
+            ("ordered", BOOLEAN),
+            ("paused", BOOLEAN),
+        ],
+        |state, _| state.programs.queues.iter().map(|(name, one)| queue(name, one)).collect(),
+    ),
+    // Until the first task. From then on a view stands in its place.
+    SystemTable::own(model::table::TASKS, tasks::table::SHOWN, |_, _| Vec::new()),
+];
+
+fn role(state: &State, role: &Role) -> Vec<Value> {
+    let current = role.current.as_ref();
+    vec![
+        text(&role.name),
+        optional(current, |release| text(&release.manifest.version)),
+        text(role.condition(state)),
+        optional(current, |release| list(role.holders(state, release).iter().map(|holder| &holder.name))),
+        optional(role.rollout.as_ref(), |rollout| text(&rollout.to.manifest.version)),
+        optional(role.previous.as_ref(), |release| text(&release.manifest.version)),
+        optional(current, |release| list(&release.manifest.functions)),
+        optional(current, |release| list(release.manifest.tasks.keys())),
+    ]
+}
+
+fn schedule(state: &State, name: &str, schedule: &Schedule) -> Vec<Value> {
+    let (cron, zone, every) = match &schedule.timing {
+        Timing::Cron { line, zone } => (text(line), text(zone), Value::Null),
+        Timing::Every { interval_ms } => (Value::Null, Value::Null, Value::Double(*interval_ms as f64 / 1e3)),
+    };
+    vec![
+        text(name),
+        text(&schedule.submission.task),
+        optional(schedule.submission.place.as_ref(), |(table, _)| text(table)),
+        cron,
+        zone,
+        every,
+        text(schedule.missed.name()),
+        Value::Boolean(schedule.overlap),
+        text(state.access.name_of(schedule.owner)),
+    ]
+}
+
+fn queue(name: &str, queue: &Queue) -> Vec<Value> {
+    let limits = [number(queue.weight), number(queue.running_max), number(queue.waiting_max)];
+    [text(name)].into_iter().chain(limits).chain([queue.ordered, queue.paused].map(Value::Boolean)).collect()
+}

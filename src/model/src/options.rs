@@ -1,0 +1,128 @@
+//! Maps of options as users write them: only known names, each read with its type and bounds. All errors are `Argument`.
+
+use crate::error::{Code, Error, Result, missing};
+use crate::msgpack::Reader;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+const NIL: &[u8] = &[0xc0];
+/// Lua sends an empty table as one or the other.
+pub const EMPTY_ARRAY: &[u8] = &[0x90];
+pub const EMPTY_MAP: &[u8] = &[0x80];
+
+/// The options that were given; nil counts as not given.
+#[derive(Debug, Default)]
+pub struct Options<'a> {
+    given: Vec<(&'a str, &'a [u8])>,
+}
+
+/// The names of a MessagePack map with the bytes of their values. Nil is an empty map.
+pub fn entries(map: &[u8]) -> Result<Vec<(&str, &[u8])>> {
+    if map == NIL || map == EMPTY_ARRAY {
+        return Ok(Vec::new());
+    }
+    let wrong = |_| Error::new(Code::Argument, "a map of names to values is expected");
+    let mut reader = Reader::new(map);
+    (0..reader.map_len().map_err(wrong)?).map(|_| Ok((reader.str().map_err(wrong)?, reader.raw()?))).collect()
+}
+
+/// The bytes of the items of a MessagePack array. Nil is an empty array.
+pub fn items(array: &[u8]) -> Result<Vec<&[u8]>> {
+    if array == NIL || array == EMPTY_MAP {
+        return Ok(Vec::new());
+    }
+    let mut reader = Reader::new(array);
+    (0..reader.array_len()?).map(|_| reader.raw()).collect()
+}
+
+/// A map of names to strings.
+pub fn texts(map: &[u8]) -> Result<BTreeMap<String, String>> {
+    let text = |(name, value): (&str, &[u8])| match Reader::new(value).str() {
+        Ok(text) => Ok((name.to_owned(), text.to_owned())),
+        Err(_) => Err(Error::new(Code::Argument, format!("the value of \"{name}\" is a string: put it in quotes"))),
+    };
+    entries(map)?.into_iter().map(text).collect()
+}
+
+impl<'a> Options<'a> {
+    /// Reads a map whose names are in one of these lists.
+    pub fn read(map: Option<&'a [u8]>, known: &[&[&str]]) -> Result<Self> {
+        let known = || known.iter().flat_map(|names| names.iter().copied());
+        let mut given = entries(map.unwrap_or(NIL))?;
+        if let Some((name, _)) = given.iter().find(|(name, _)| !known().any(|known| known == *name)) {
+            let mut error = missing(Code::Argument, "option", name, known());
+            error.hint.get_or_insert_with(|| format!("there are: {}", known().collect::<Vec<_>>().join(", ")));
+            return Err(error);
+        }
+        given.retain(|(_, value)| *value != NIL);
+        Ok(Self { given })
+    }
+
+    /// The MessagePack of an option.
+    pub fn raw(&self, name: &str) -> Option<&'a [u8]> {
+        self.given.iter().find(|(given, _)| *given == name).map(|(_, value)| *value)
+    }
+
+    /// An option as `read` understands it; `takes` says in the error what would be right.
+    pub fn get<T>(
+        &self,
+        name: &str,
+        takes: impl FnOnce() -> String,
+        read: impl FnOnce(Reader<'a>) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let wrong = || Error::new(Code::Argument, format!("option \"{name}\" takes {}", takes()));
+        self.raw(name).map(|value| read(Reader::new(value)).ok_or_else(wrong)).transpose()
+    }
+
+    /// A string of 1 to 255 bytes.
+    pub fn name(&self, name: &str) -> Result<Option<&'a str>> {
+        let fits = |text: &&str| (1..=255).contains(&text.len());
+        self.get(name, || "a string of 1 to 255 bytes".into(), |mut value| value.str().ok().filter(fits))
+    }
+
+    /// The same for one that has to be given.
+    pub fn required_name(&self, name: &str) -> Result<&'a str> {
+        self.name(name)?.ok_or_else(|| Error::new(Code::Argument, format!("option \"{name}\" is missing")))
+    }
+
+    pub fn flag(&self, name: &str) -> Result<Option<bool>> {
+        self.get(name, || "true or false".into(), |mut value| value.bool().ok())
+    }
+
+    pub fn integer<T: TryFrom<i64>>(&self, name: &str, range: RangeInclusive<i64>) -> Result<Option<T>> {
+        let takes = || format!("a whole number from {} to {}", range.start(), range.end());
+        self.get(name, takes, |mut value| value.int().ok().filter(|number| range.contains(number))?.try_into().ok())
+    }
+
+    /// A number of seconds within the range, as milliseconds.
+    pub fn duration_ms(&self, name: &str, seconds: RangeInclusive<f64>) -> Result<Option<u64>> {
+        let takes = || format!("a number of seconds from {} to {}", seconds.start(), seconds.end());
+        let given = self.get(name, takes, |mut value| value.number().ok().filter(|number| seconds.contains(number)))?;
+        Ok(given.map(|seconds| (seconds * 1e3).round() as u64))
+    }
+
+    /// One of some words, as what it stands for.
+    pub fn choice<T: Copy>(&self, name: &str, words: &[(&str, T)]) -> Result<Option<T>> {
+        let takes = || format!("one of: {}", words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "));
+        let meaning = |given: &str| words.iter().find(|(word, _)| *word == given).map(|(_, meaning)| *meaning);
+        self.get(name, takes, |mut value| meaning(value.str().ok()?))
+    }
+
+    /// The MessagePack of an array; an empty one when it is not given.
+    pub fn array(&self, name: &str) -> Result<&'a [u8]> {
+        let read = |mut value: Reader<'a>| match value.rest() {
+            EMPTY_MAP => Some(EMPTY_ARRAY),
+            whole => value.array_len().ok().map(|_| whole),
+        };
+        Ok(self.get(name, || "an array".into(), read)?.unwrap_or(EMPTY_ARRAY))
+    }
+
+    /// A map whose values `read` understands, by their names; an empty one when it is not given.
+    pub fn map<T>(&self, name: &str, read: impl Fn(&'a [u8]) -> Result<T>) -> Result<BTreeMap<String, T>> {
+        let entry = |(key, value): (&str, &'a [u8])| match read(value) {
+            Ok(value) => Ok((key.to_owned(), value)),
+            Err(error) => Err(error.about(format_args!("{name}.{key}"))),
+        };
+        entries(self.raw(name).unwrap_or(NIL)).map_err(|error| error.about(name))?.into_iter().map(entry).collect()
+    }
+}

@@ -1,0 +1,149 @@
+//! Calls from Rust into the Lua that runs users' programs: compiled once, on a Lua thread from a pool, with whatever is
+//! raised coming back as an error.
+
+use super::lua::bytes_arg;
+use model::msgpack::Reader;
+use model::{Code, Error, Result};
+use std::cell::RefCell;
+use std::ffi::{CStr, c_int};
+use tlua::AsLua;
+use tlua::ffi::{self as lua, lua_State};
+
+unsafe extern "C-unwind" {
+    fn luaL_loadbuffer(l: *mut lua_State, text: *const u8, len: usize, name: *const std::ffi::c_char) -> c_int;
+}
+
+/// A Lua text that returns a table of functions. It gets the tables of those that it uses as its arguments.
+pub struct Script {
+    pub name: &'static CStr,
+    pub source: &'static str,
+    pub uses: &'static [&'static Script],
+}
+
+pub static COMMON: Script = Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
+
+#[derive(Clone, Copy)]
+pub enum Arg<'a> {
+    Bytes(&'a [u8]),
+    Number(u64),
+    Nil,
+}
+
+impl<'a> From<&'a str> for Arg<'a> {
+    fn from(text: &'a str) -> Self {
+        Arg::Bytes(text.as_bytes())
+    }
+}
+
+/// What Lua raised. An error of ours keeps its code; all others are `Procedure`.
+#[derive(Clone, Debug)]
+pub struct Raised {
+    pub error: Error,
+    /// What the handler of a task wants done about it.
+    pub retry_after_ms: Option<u64>,
+    pub gives_up: bool,
+}
+
+impl From<Error> for Raised {
+    fn from(error: Error) -> Self {
+        Self { error, retry_after_ms: None, gives_up: false }
+    }
+}
+
+impl From<Raised> for Error {
+    fn from(raised: Raised) -> Self {
+        raised.error
+    }
+}
+
+thread_local! {
+    /// Lua threads that no call uses. The registry keeps them for good.
+    static IDLE: RefCell<Vec<*mut lua_State>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Script {
+    /// Calls a function with up to 12 arguments; returns the string that it returns, or no bytes. May yield.
+    pub fn call(&self, function: &CStr, args: &[Arg<'_>]) -> Result<Vec<u8>, Raised> {
+        let new = || std::mem::ManuallyDrop::new(tarantool::lua_state()).as_lua();
+        let l = IDLE.with_borrow_mut(Vec::pop).unwrap_or_else(new);
+        // SAFETY: nothing else uses the thread, its stack is empty and has room for 20 values, and all Lua runs in
+        // protected calls. Strings are copied before the stack is emptied.
+        let result = unsafe {
+            let has_returned = self.push(l) && {
+                lua::lua_getfield(l, -1, function.as_ptr());
+                for arg in args {
+                    match *arg {
+                        Arg::Bytes(bytes) => lua::lua_pushlstring(l, bytes.as_ptr().cast(), bytes.len()),
+                        Arg::Number(number) => lua::lua_pushnumber(l, number as f64),
+                        Arg::Nil => lua::lua_pushnil(l),
+                    }
+                }
+                lua::lua_pcall(l, args.len() as c_int, 1, 0) == 0
+            };
+            let result = if has_returned { Ok(bytes_arg(l, -1).unwrap_or_default().to_vec()) } else { Err(raised(l)) };
+            lua::lua_settop(l, 0);
+            result
+        };
+        IDLE.with_borrow_mut(|idle| idle.push(l));
+        result
+    }
+
+    /// Pushes the table of functions; false when it pushes an error instead.
+    unsafe fn push(&self, l: *mut lua_State) -> bool {
+        // SAFETY: as in `call`.
+        unsafe {
+            lua::lua_getfield(l, lua::LUA_REGISTRYINDEX, self.name.as_ptr());
+            if lua::lua_type(l, -1) == lua::LUA_TTABLE {
+                return true;
+            }
+            lua::lua_pop(l, 1);
+            let is_loaded = luaL_loadbuffer(l, self.source.as_ptr(), self.source.len(), self.name.as_ptr()) == 0
+                && self.uses.iter().all(|used| used.push(l))
+                && lua::lua_pcall(l, self.uses.len() as c_int, 1, 0) == 0;
+            if is_loaded {
+                lua::lua_pushvalue(l, -1);
+                lua::lua_setfield(l, lua::LUA_REGISTRYINDEX, self.name.as_ptr());
+            }
+            is_loaded
+        }
+    }
+}
+
+/// The error on top of the stack.
+unsafe fn raised(l: *mut lua_State) -> Raised {
+    // SAFETY: as in `call`.
+    unsafe {
+        if let Some(text) = bytes_arg(l, -1) {
+            return Error::new(Code::Procedure, String::from_utf8_lossy(text)).into();
+        }
+        let is_described = COMMON.push(l) && {
+            lua::lua_getfield(l, -1, c"describe".as_ptr());
+            lua::lua_pushvalue(l, -3);
+            lua::lua_pcall(l, 1, 1, 0) == 0
+        };
+        let described = bytes_arg(l, -1).filter(|_| is_described).and_then(|bytes| read_description(bytes).ok());
+        described.unwrap_or_else(|| Error::new(Code::Procedure, "it raised what can not be shown").into())
+    }
+}
+
+fn read_description(bytes: &[u8]) -> Result<Raised> {
+    let mut reader = Reader::new(bytes);
+    reader.array_len()?;
+    let code = match reader.value()? {
+        model::Value::Integer(number) => u32::try_from(number).ok().and_then(Code::from_number),
+        model::Value::Text(name) => Code::ALL.iter().copied().find(|code| code.name() == name),
+        _ => None,
+    };
+    let error = Error::from_text(code.unwrap_or(Code::Procedure), &reader.str_lossy()?);
+    Ok(Raised { error, retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()? })
+}
+
+/// What all Lua of this process takes, garbage included.
+pub fn memory_bytes() -> usize {
+    const COUNT_KIB: c_int = 3;
+    unsafe extern "C" {
+        fn lua_gc(l: *mut lua_State, what: c_int, data: c_int) -> c_int;
+    }
+    // SAFETY: reads a counter.
+    (unsafe { lua_gc(tarantool::ffi::tarantool::luaT_state(), COUNT_KIB, 0) } as usize) << 10
+}

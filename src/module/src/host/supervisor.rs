@@ -1,0 +1,293 @@
+//! Keeps users' Lua from harming the instance. It costs nothing while all is well:
+//!
+//! ```text
+//! watchdog   a thread sees that the event loop has not turned since its last tick, and signals the tx thread
+//! signal     the handler notes which fiber runs
+//! watchdog   one program has had all ticks of `lua_busy_max_ms` in one turn: it is condemned
+//! signal     the handler sets a hook on every step of Lua
+//! hook       raises in the condemned fiber until its program is over, whatever that does about errors
+//! watchdog   it still runs after seconds, so it hangs in C: the process ends, if it is a role's
+//! ```
+//!
+//! Hooks do not fire in compiled code, so programs are loaded with the JIT off.
+
+use super::script::Raised;
+use super::{Deadline, Event, fiber, guard, inbox, processor, turn};
+use model::{Code, Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{c_int, c_void};
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tlua::ffi::{self as lua, lua_State};
+
+/// Ticks of the watchdog in `lua_busy_max_ms`.
+const TICKS: u64 = 8;
+/// How long a condemned program of a role may go on before the process ends.
+const HANG_MS: u64 = 5_000;
+const HANG_STATUS: c_int = 70;
+const MASK_COUNT: c_int = 8;
+
+type Hook = unsafe extern "C-unwind" fn(*mut lua_State, *mut c_void);
+
+unsafe extern "C" {
+    fn lua_sethook(l: *mut lua_State, hook: Option<Hook>, mask: c_int, count: c_int) -> c_int;
+}
+
+/// Programs that end together, such as all of one version of a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group(pub u64);
+
+/// Why a program is interrupted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Busy,
+    Ended,
+}
+
+struct Run {
+    group: Option<Group>,
+    verdict: Option<Verdict>,
+    /// A turn of the loop, and the ticks at which the program ran in it.
+    ticks: (u64, u64),
+}
+
+/// By fiber.
+static RUNS: Mutex<BTreeMap<usize, Run>> = Mutex::new(BTreeMap::new());
+static CONDEMNED: AtomicUsize = AtomicUsize::new(0);
+static TURNS: AtomicU64 = AtomicU64::new(0);
+static IS_OVERDUE: AtomicBool = AtomicBool::new(false);
+/// The fiber that the last signal met; 0 once the watchdog has taken note.
+static SIGNALLED: AtomicUsize = AtomicUsize::new(0);
+static BUSY_MAX_MS: AtomicU64 = AtomicU64::new(200);
+
+thread_local! {
+    static IS_STARTED: Cell<bool> = const { Cell::new(false) };
+    static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
+    static OPEN: RefCell<BTreeSet<Group>> = const { RefCell::new(BTreeSet::new()) };
+    /// Fibers that must not wait, and have not.
+    static STRICT: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+    static RESTS_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
+}
+
+fn runs() -> MutexGuard<'static, BTreeMap<usize, Run>> {
+    RUNS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub fn set_busy_max_ms(busy_max_ms: u64) {
+    BUSY_MAX_MS.store(busy_max_ms, Relaxed);
+}
+
+impl Group {
+    pub fn open() -> Group {
+        let group = Group(GROUP_LAST.get() + 1);
+        GROUP_LAST.set(group.0);
+        OPEN.with_borrow_mut(|open| open.insert(group));
+        group
+    }
+
+    /// The group of the running fiber's program.
+    pub fn current() -> Option<Group> {
+        runs().get(&fiber::id())?.group
+    }
+
+    pub fn is_open(self) -> bool {
+        OPEN.with_borrow(|open| open.contains(&self))
+    }
+
+    /// None of its programs makes another step.
+    pub fn close(self) {
+        OPEN.with_borrow_mut(|open| open.remove(&self));
+        end_where(|_, run| run.group == Some(self));
+    }
+}
+
+impl Run {
+    fn condemn(&mut self, verdict: Verdict) {
+        if self.verdict.is_none() {
+            self.verdict = Some(verdict);
+            CONDEMNED.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Verdict {
+    fn error(self) -> Error {
+        let busy = format!("it let nobody else run for {} ms", BUSY_MAX_MS.load(Relaxed));
+        match self {
+            Verdict::Busy => Error::new(Code::LimitExceeded, busy)
+                .with_hint("let others run with fiber.yield() now and then, or raise the setting lua_busy_max_ms"),
+            Verdict::Ended => Error::new(Code::Cancelled, "it was interrupted, as its version of the role has ended"),
+        }
+    }
+}
+
+fn end_where(is_meant: impl Fn(usize, &Run) -> bool) {
+    for (fiber, run) in runs().iter_mut().filter(|(fiber, run)| is_meant(**fiber, run)) {
+        run.condemn(Verdict::Ended);
+        // SAFETY: a fiber lives as long as its run is listed.
+        unsafe { tarantool::ffi::tarantool::fiber_cancel(*fiber as *mut _) };
+    }
+    arm();
+}
+
+/// Runs a program on this fiber, which is cancelled if its group is closed. Procedures have no group.
+///
+/// Errors: the program's; `LimitExceeded` when it kept all others waiting; `Cancelled` when its group was closed.
+pub fn run<T>(group: Option<Group>, program: impl FnOnce() -> Result<T, Raised>) -> Result<T, Raised> {
+    start()?;
+    if group.is_some_and(|group| !group.is_open()) {
+        return Err(Verdict::Ended.error().into());
+    }
+    let fiber = fiber::id();
+    if runs().contains_key(&fiber) {
+        return program();
+    }
+    runs().insert(fiber, Run { group, verdict: None, ticks: (0, 0) });
+    let result = guard::contain(|| Ok(program())).unwrap_or_else(|panic| Err(panic.into()));
+    let Some(verdict) = runs().remove(&fiber).and_then(|run| run.verdict) else { return result };
+    CONDEMNED.fetch_sub(1, Relaxed);
+    result.map_err(|_| verdict.error().into())
+}
+
+/// Runs a program on a fiber of its own, and ends it when the deadline passes first.
+///
+/// Errors: as `run`; `Unknown` when it did not end in time.
+pub fn run_apart<T: 'static>(
+    group: Group,
+    deadline: Deadline,
+    program: impl FnOnce() -> Result<T, Raised> + 'static,
+) -> Result<T, Raised> {
+    // What the fiber leaves, and its id while it runs the program.
+    let shared = Rc::new((Event::new()?, RefCell::new(None), Cell::new(0)));
+    let theirs = Rc::clone(&shared);
+    let handle = fiber::spawn("pico_program", move || {
+        let (over, result, id) = &*theirs;
+        rest();
+        id.set(fiber::id());
+        let ended = (!fiber::is_cancelled()).then(|| run(Some(group), program));
+        id.set(0);
+        result.replace(ended);
+        over.notify_all();
+    })?;
+    let (over, result, id) = &*shared;
+    over.wait_until(deadline, "its end", || result.take()).unwrap_or_else(|error| {
+        handle.cancel();
+        end_where(|fiber, _| fiber == id.get());
+        Err(Error::new(Code::Unknown, format!("{}: it was interrupted", error.message)).into())
+    })
+}
+
+/// Runs what must not wait; None when it did. Its program is ended then, and the fiber cancelled.
+pub fn without_waiting<T>(work: impl FnOnce() -> T) -> Option<T> {
+    let fiber = fiber::id();
+    STRICT.with_borrow_mut(|strict| strict.push(fiber));
+    let result = guard::contain(|| Ok(work()));
+    let has_gone_on = STRICT.with_borrow_mut(|strict| strict.extract_if(.., |other| *other == fiber).count() > 0);
+    result.ok().filter(|_| has_gone_on)
+}
+
+/// Waits, before a program begins, until the instance has had time for its own work after a long turn. Otherwise programs
+/// that each stay within their limit could together cost it its lease.
+pub fn rest() {
+    while !fiber::is_cancelled() {
+        match RESTS_UNTIL.get().filter(|until| !until.has_passed()) {
+            Some(until) => fiber::sleep(until.left_s()),
+            None if IS_OVERDUE.load(Relaxed) => fiber::sleep_zero(),
+            None => return,
+        }
+    }
+}
+
+fn start() -> Result<()> {
+    if IS_STARTED.get() {
+        return Ok(());
+    }
+    processor::install_handler();
+    // SAFETY: has no conditions.
+    let tx = unsafe { libc::pthread_self() };
+    let watchdog = std::thread::Builder::new().name("pico_watchdog".into()).spawn(move || watch(tx));
+    watchdog.map_err(|error| Error::new(Code::Storage, format!("no thread to watch programs: {error}")))?;
+    turn::each(on_turn);
+    IS_STARTED.set(true);
+    Ok(())
+}
+
+fn on_turn() {
+    TURNS.fetch_add(1, Relaxed);
+    if IS_OVERDUE.swap(false, Relaxed) {
+        // The loop's clock still shows the beginning of the long turn: a quarter of its length is added to its end.
+        let taken_s = super::clock::precise_ns() as f64 / 1e9 - super::clock::now_s();
+        let rest_s = (taken_s / 4.0).min(0.05);
+        RESTS_UNTIL.set(Some(Deadline::after(Duration::from_secs_f64((taken_s + rest_s).max(0.0)))));
+    }
+    if STRICT.with_borrow(|strict| !strict.is_empty()) {
+        let waiting = STRICT.take();
+        end_where(|fiber, _| waiting.contains(&fiber));
+    }
+}
+
+/// The watchdog's thread. It counts ticks and reads no clock: a process that was stopped has kept nobody waiting.
+fn watch(tx: libc::pthread_t) {
+    // SAFETY: fills a set on this stack. Tarantool's signals are for the tx thread.
+    unsafe {
+        let mut all: libc::sigset_t = std::mem::zeroed();
+        libc::sigfillset(&raw mut all);
+        libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
+    }
+    let mut asked = None;
+    loop {
+        let busy_max_ms = BUSY_MAX_MS.load(Relaxed);
+        let tick_ms = (busy_max_ms / TICKS).clamp(1, 50);
+        std::thread::park_timeout(Duration::from_millis(tick_ms));
+        let (turn, signalled, mut runs) = (TURNS.load(Relaxed), SIGNALLED.swap(0, Relaxed), runs());
+        if asked != Some(turn) {
+            // An idle loop does not turn by itself.
+            asked = (!runs.is_empty() && inbox::post(|| ())).then_some(turn);
+            continue;
+        }
+        if let Some(run) = runs.get_mut(&signalled) {
+            IS_OVERDUE.store(true, Relaxed);
+            run.ticks = (turn, if run.ticks.0 == turn { run.ticks.1 + 1 } else { 1 });
+            if run.ticks.1 * tick_ms >= busy_max_ms {
+                run.condemn(Verdict::Busy);
+            }
+            if run.ticks.1 * tick_ms >= busy_max_ms + HANG_MS && run.group.is_some() {
+                super::logger::say_last("code of a role hangs where it can not be interrupted; this process ends");
+                // SAFETY: ends the process without running anything of it: its main thread would not answer.
+                unsafe { libc::_exit(HANG_STATUS) };
+            }
+        }
+        // SAFETY: the tx thread lives as long as the process.
+        unsafe { libc::pthread_kill(tx, processor::SIGNAL) };
+    }
+}
+
+/// Within the handler of the watchdog's signal, on the tx thread.
+pub(super) fn on_signal() {
+    SIGNALLED.store(fiber::id(), Relaxed);
+    arm();
+}
+
+fn arm() {
+    if CONDEMNED.load(Relaxed) > 0 {
+        // SAFETY: on the tx thread. It is the one function of Lua that a signal handler may call.
+        unsafe { lua_sethook(tarantool::ffi::tarantool::luaT_state(), Some(hook), MASK_COUNT, 1) };
+    }
+}
+
+unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
+    let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.verdict.is_some());
+    // SAFETY: a hook may raise and may remove itself; nothing with a destructor is alive.
+    unsafe {
+        if is_condemned {
+            lua::lua_pushstring(l, c"interrupted".as_ptr());
+            lua::lua_error(l);
+        } else if CONDEMNED.load(Relaxed) == 0 {
+            lua_sethook(l, None, 0, 0);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! SQL within the transaction of a task: statements by key, and procedures as handlers.
+
+use super::arguments::Arguments;
+use super::{point, point_plan, schema, scripts};
+use crate::crud::atomic;
+use crate::host::script::Raised;
+use crate::host::{Deadline, clock, random, session};
+use crate::node::{self, TIMEOUT_DEFAULT, sequences};
+use crate::router;
+use crate::storage::programs;
+use crud::Layout;
+use model::access::ADMIN;
+use model::msgpack::Reader;
+use model::options::items;
+use model::routine::Language;
+use model::{BucketId, Code, Error, Result, Rights, RoleId, Routine, Value};
+use sql::front::point::{BoundPlan, Outcome};
+use sql::front::routine::{Given, Procedure, Site, lua};
+use std::sync::Arc;
+
+/// Runs a statement with the rights of a role; `args` are those of `picodata.sql`. Never waits.
+///
+/// Errors: `Unsupported` for one that is not by key; `AccessDenied`; the statement's.
+pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
+    let (arguments, snapshot) = (Arguments::read(args)?, router::get()?.snapshot());
+    let not_by_key = || {
+        Error::new(Code::Unsupported, "the transaction of a task takes only valid statements by primary key").with_hint(
+            "try it between BEGIN and COMMIT, which takes the same; run other statements in `compute`, and submit \
+             tasks with tx.submit",
+        )
+    };
+    let compiled = point_plan(arguments.text, snapshot.schema_version).ok_or_else(not_by_key)?;
+    let plan = compiled.as_ref().as_ref().ok_or_else(not_by_key)?;
+    if by != ADMIN {
+        let state = node::get()?.state();
+        state.judge_table(&state.asker(by)?, &plan.layout.table, point::rights(plan))?;
+    }
+    let mut bound = BoundPlan::default();
+    let writer = snapshot.table_by_id(plan.layout.table.id)?.writer();
+    if plan.bind(arguments.params, &writer, &mut bound)? == Outcome::Engine {
+        return Err(not_by_key().with_hint("pass values of the columns' own types"));
+    }
+    // One operation, so that a statement of several rows fails as a whole.
+    let mut operation = Vec::new();
+    crud::wire::write_transaction_head(&mut operation, bound.len());
+    for at in 0..bound.len() {
+        atomic::check_bucket(&plan.layout.table, bound.item(at).1)?;
+        plan.write_operation(&bound, at, &mut operation);
+    }
+    let (answers, mut out) = (step(&plan.layout, &operation)?, Vec::new());
+    let mut answers = Reader::new(&answers);
+    answers.array_len().and_then(|_| answers.array_len())?;
+    sql::front::transaction::answer(plan, &bound, &mut answers)?.write(&mut out);
+    Ok(out)
+}
+
+/// Neither plans nor scripts write global tables.
+fn step(layout: &Layout, operation: &[u8]) -> Result<Vec<u8>> {
+    atomic::check(&layout.table, Rights::NONE)?;
+    atomic::step(&layout.table, operation).unwrap_or_else(|| Err(Error::internal("no transaction is running")))
+}
+
+struct TaskSite;
+
+impl Site for TaskSite {
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
+        atomic::check_bucket(&layout.table, bucket)?;
+        step(layout, operation).map(|bytes| answer.extend(bytes))
+    }
+}
+
+/// The call of a procedure, with all that has to be waited for.
+pub enum ProcedureCall {
+    Script(Arc<Procedure>, Given),
+    Lua { routine: Arc<Routine>, args: Vec<u8>, role: RoleId },
+}
+
+impl ProcedureCall {
+    /// Prepares a call as `by` would make it, with a MessagePack array of arguments. May yield.
+    ///
+    /// Errors: those of CALL; `Unsupported` for a procedure that is not one transaction.
+    pub fn prepare(name: &str, args: &[u8], by: RoleId) -> Result<Self> {
+        let schema = schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))?;
+        let state = Arc::clone(&schema.state);
+        let routine = state.schema.routine(name)?.arc();
+        let values = items(args)?.into_iter().map(|value| Reader::new(value).value()).collect::<Result<_>>()?;
+        let arguments = lua::given(&routine, values)?;
+        let id_of = |role: Option<&str>| role.map_or(Ok(by), |role| state.access.role(role).map(|role| role.id));
+        if routine.language == Language::Lua {
+            let (mut args, role) = (Vec::new(), id_of(routine.as_owner.then(|| state.owner_of_routine(name)))?);
+            Value::Array(arguments).write_shown(&mut args);
+            return Ok(Self::Lua { routine, args, role });
+        }
+        let procedure = scripts::compiled(&routine, schema)?;
+        let script = procedure.script.as_ref().ok_or_else(|| {
+            Error::new(
+                Code::Unsupported,
+                format!("procedure \"{name}\" is not one transaction, so it handles no tasks"),
+            )
+            .with_hint("use only statements by primary key in it, or call it from the `compute` of a role")
+        })?;
+        for (role, needs) in &script.needs {
+            state.judge(&state.asker(id_of(role.as_deref())?)?, needs)?;
+        }
+        let uuids = (0..script.uuids()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();
+        let take = |(_, sequence): &(usize, _)| sequences::take(sequence, 1, Deadline::after(TIMEOUT_DEFAULT));
+        let numbers = script.numbers.iter().map(take).collect::<Result<Vec<_>>>()?.concat();
+        let user = state.access.name_of(by).to_owned();
+        Ok(Self::Script(procedure, Given { arguments, user, now_us: clock::wall_us(), uuids, numbers }))
+    }
+
+    /// Returns what CALL would.
+    pub fn run(&self) -> Result<Vec<u8>, Raised> {
+        let mut out = Vec::new();
+        match self {
+            Self::Script(procedure, given) => scripts::script_of(procedure)?.run(given, &mut TaskSite, &mut out)?,
+            Self::Lua { routine, args, role } => {
+                let rows = session::acting_as(*role, || programs::run(routine, args))?;
+                lua::answer(routine, &rows)?.write(&mut out);
+            }
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,170 @@
+//! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have followed.
+
+use super::loaded::Loaded;
+use super::package::Package;
+use super::status;
+use crate::host::{Call, Deadline};
+use crate::node::{self, Node, propose};
+use crate::query;
+use crate::router;
+use catalog::programs::config::Config;
+use catalog::programs::{Manifest, ProgramChange, Release, RoleChange};
+use catalog::{Entry, Op};
+use crud::request::Args;
+use model::error::missing;
+use model::options::{EMPTY_MAP, Options};
+use model::{Code, Error, Result};
+use serde::Deserialize;
+use std::sync::Arc;
+use wire::message::{decode, encode};
+
+const SETTLE_MS_DEFAULT: u64 = 10_000;
+const TIMEOUT_MS_DEFAULT: u64 = 3_600_000;
+
+/// The last argument, which also takes `timeout`. The catalog here is up to date afterwards.
+fn read_options<'a>(node: &Node, mut args: Args<'a>, known: &[&str]) -> Result<(Options<'a>, Deadline)> {
+    let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
+    args.end()?;
+    let deadline =
+        Deadline::after_ms(options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_MS_DEFAULT));
+    node.catch_up(deadline).map(|()| (options, deadline))
+}
+
+/// `deploy(files or folder[, {config=, settle=, draft=, timeout=}])`: returns the role's status.
+pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes) = (node::get()?, call.copy());
+    let mut args = Args::new(call.name(), &bytes)?;
+    let package = Package::given(args.required("the files of the role")?)?;
+    let (options, deadline) = read_options(node, args, &["config", "settle", "draft"])?;
+    let (mut manifest, archive) = (package.manifest()?, package.archive());
+    if options.flag("draft")? == Some(true) {
+        manifest.version += &format!("+{:08x}", archive.digest as u32);
+    }
+    let (name, state) = (manifest.name.clone(), node.state());
+    let current = state.programs.roles.get(&name).and_then(|role| role.current.as_ref());
+    let settle_ms = options.duration_ms("settle", 0.0..=3_600.0)?.unwrap_or(current.map_or(0, |_| SETTLE_MS_DEFAULT));
+    let earlier = current.map(|current| &current.manifest.config);
+    manifest.config = manifest.config.with(earlier, options.raw("config").unwrap_or(EMPTY_MAP))?;
+    let mut release = Release { number: 0, manifest, archive, migrations: package.migrations()? };
+    state.programs.check_deploy(&state, &release)?;
+    let is_there =
+        current.is_some_and(|now| now.archive == archive && now.manifest.version == release.manifest.version);
+    if !is_there || earlier != Some(&release.manifest.config) {
+        release.manifest = inspect(&release, &package)?;
+        if !release.manifest.tasks.is_empty() || !release.manifest.schedules.is_empty() {
+            router::get()?.make_task_table(deadline)?;
+        }
+        for (at, piece) in package.pieces().enumerate() {
+            let upload = ProgramChange::Upload { digest: archive.digest, at, bytes: piece.to_vec().into() };
+            propose::propose_until_known(node, &Entry::new(Op::Programs(upload)), deadline)?;
+        }
+        roll_out(node, &name, RoleChange::Deploy { release: Box::new(release), settle_ms }, deadline)?;
+    }
+    call.reply(&status::of(&node.state(), &name)?)
+}
+
+/// Loads a version for a moment, to learn what it offers and to have it validate its configuration.
+fn inspect(release: &Release, package: &Package) -> Result<Manifest> {
+    let (loaded, offers) = Loaded::load(Arc::new(release.clone()), package).map_err(|error| match error.code {
+        Code::Syntax | Code::Config => error,
+        _ => Error { code: Code::RoleFailed, ..error.about("init.lua") },
+    })?;
+    let validated = validate(&loaded, &release.manifest.config);
+    loaded.unload();
+    let manifest = validated.and_then(|()| release.manifest.clone().offering(&offers))?;
+    let mut scheduled = manifest.schedules.values().map(|schedule| &schedule.submission.task);
+    match scheduled.find(|task| task.starts_with(&format!("{}.", manifest.name)) && !manifest.tasks.contains_key(*task))
+    {
+        Some(task) => Err(missing(Code::NoSuchFunction, "task", task, manifest.tasks.keys().map(String::as_str))),
+        None => Ok(manifest),
+    }
+}
+
+fn validate(loaded: &Loaded, config: &Config) -> Result<()> {
+    loaded.hook("validate", config).map_err(|trouble| Error::from_text(Code::Config, &trouble.error).about("validate"))
+}
+
+/// Proposes what begins a roll-out, and waits for its end. Errors: `RoleFailed`; `Unknown` when it goes on.
+fn roll_out(node: &'static Node, name: &str, change: RoleChange, deadline: Deadline) -> Result<()> {
+    let id = node.propose(Op::Programs(ProgramChange::Role { name: name.to_owned(), change }), deadline)?.version;
+    let over = node.wait_for(deadline, "the roll-out", |state| match state.programs.roles.get(name) {
+        Some(role) if role.rollout.as_ref().is_some_and(|rollout| rollout.id == id) => None,
+        role => Some(role.and_then(|role| role.failure.clone()).filter(|failure| failure.rollout == id)),
+    });
+    let goes_on =
+        |error: Error| Error::new(Code::Unknown, error.message).with_hint("it goes on: see picodata.role.status()");
+    let failure = over.map_err(goes_on)?;
+    let followed = super::await_everywhere(node, true, deadline);
+    failure.map_or(followed, |failure| Err(Error::from_text(Code::RoleFailed, &failure.to_string()).about(name)))
+}
+
+/// `rollback(name[, {down=, timeout=}])`: returns the role's status.
+pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes) = (node::get()?, call.copy());
+    let mut args = Args::new(call.name(), &bytes)?;
+    let name = args.text("the name of a role")?;
+    let (options, deadline) = read_options(node, args, &["down"])?;
+    let change = RoleChange::Rollback { down: options.flag("down")?.unwrap_or(false), at: node.me.name.clone() };
+    roll_out(node, name, change, deadline)?;
+    call.reply(&status::of(&node.state(), name)?)
+}
+
+/// `configure(name, changes[, {timeout=}])`: returns the role's status.
+pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes) = (node::get()?, call.copy());
+    let mut args = Args::new(call.name(), &bytes)?;
+    let (name, changes) = (args.text("the name of a role")?, args.required("the configuration")?);
+    let ((_, deadline), state) = (read_options(node, args, &[])?, node.state());
+    let no_version = || Error::new(Code::NoSuchRole, format!("role \"{name}\" has no version that runs"));
+    let mut release = Release::clone(state.programs.role(name)?.current.as_ref().ok_or_else(no_version)?);
+    let config = release.manifest.config.with(None, changes)?;
+    let before = std::mem::replace(&mut release.manifest.config, config.clone());
+    match super::agent(name).and_then(|agent| agent.serving()) {
+        Some(loaded) => validate(&loaded, &config)?,
+        None => _ = inspect(&release, &Package::stored(&state.programs, release.archive)?)?,
+    }
+    super::change(
+        ProgramChange::Role { name: name.into(), change: RoleChange::Configure { before, config } },
+        deadline,
+    )?;
+    // For what the others have reported meanwhile.
+    node.catch_up(deadline)?;
+    let state = node.state();
+    if let Some((instance, trouble)) = state.programs.role(name)?.present_troubles(&state).next() {
+        let message =
+            format!("{name} has the configuration, and fails on {instance} in {}: {}", trouble.step, trouble.error);
+        return Err(
+            Error::new(Code::RoleFailed, message).with_hint("configure it again; `validate` can refuse such values")
+        );
+    }
+    call.reply(&status::of(&state, name)?)
+}
+
+/// `drop(name[, {force=, forget_migrations=, timeout=}])`
+pub fn serve_drop(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes) = (node::get()?, call.copy());
+    let mut args = Args::new(call.name(), &bytes)?;
+    let name = args.text("the name of a role")?;
+    let (options, deadline) = read_options(node, args, &["force", "forget_migrations"])?;
+    node.state().programs.role(name)?;
+    if options.flag("force")? != Some(true) {
+        check_no_tasks(name)?;
+    }
+    let change = RoleChange::Drop { forgets_migrations: options.flag("forget_migrations")?.unwrap_or(false) };
+    super::change(ProgramChange::Role { name: name.into(), change }, deadline)
+}
+
+fn check_no_tasks(role: &str) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Counted {
+        rows: [[u64; 1]; 1],
+    }
+    let text = "SELECT count(*) FROM _pico_task WHERE starts_with(task, ?) AND state IN ('waiting', 'running')";
+    match decode(&query::run_own(&encode(&(text, [format!("{role}.")]))?, None)?)? {
+        Counted { rows: [[0]] } => Ok(()),
+        Counted { rows: [[count]] } => {
+            Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" wait or run"))
+                .with_hint("let them end or cancel them; with force they wait for the next deploy"))
+        }
+    }
+}

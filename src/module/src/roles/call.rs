@@ -1,0 +1,184 @@
+//! The functions of roles, from any instance: `picodata.role.call`, and `picodata.call` at the master of a key.
+
+use super::Loaded;
+use crate::access;
+use crate::crud;
+use crate::host::side_by_side::{self, Task};
+use crate::host::{Call, Deadline, random};
+use crate::node::{self, Node};
+use crate::query;
+use crate::router::{self, execute::Remote, peer};
+use crate::storage::{self, procedure::begun};
+use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
+use ::crud::retry::Failure;
+use catalog::programs::Role;
+use catalog::{Instance, State};
+use model::error::missing;
+use model::msgpack::{Reader, write_map_len, write_str};
+use model::options::{EMPTY_ARRAY, Options, items};
+use model::{BucketId, Code, Error, InstanceName, Need, Result, Rights, Target};
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+use wire::message::{decode, encode};
+
+pub const DOOR: &str = "picodata.peer.role_call";
+
+/// How long an instance waits for its role before the caller looks for another.
+const PATIENCE_MS: u64 = 200;
+const FIBERS_MAX: usize = 32;
+
+/// Why a call has come to this instance.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Site {
+    Named,
+    /// The role is placed here.
+    Holder,
+    Master {
+        bucket: BucketId,
+        is_write: bool,
+    },
+}
+
+fn request(name: &str, args: &[u8], site: Site, deadline: Deadline) -> Result<Vec<u8>> {
+    encode(&(name, serde_bytes::Bytes::new(args), site, (deadline.left_s() * 1e3) as u64))
+}
+
+/// `picodata.peer.role_call(name, arguments, site, milliseconds)`
+pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
+    call.reply(&answer(&call.copy())?)
+}
+
+fn answer(request: &[u8]) -> Result<Vec<u8>> {
+    let (name, args, site, timeout_ms): (&str, &serde_bytes::Bytes, Site, u64) = decode(request)?;
+    let deadline = Deadline::after_ms(timeout_ms);
+    let loaded = await_function(name, site == Site::Holder)?;
+    let run = || loaded.call(name, args, deadline);
+    match site {
+        Site::Master { bucket, is_write: false } => storage::get()?.run_function(bucket, false, run),
+        Site::Master { bucket, .. } => storage::get()?.run_function(bucket, true, || run().map_err(begun)),
+        Site::Named | Site::Holder => run().map_err(begun),
+    }
+}
+
+/// The version that has a function; with `is_placed`, once it is started here or has failed to.
+///
+/// Errors: `NotReady`.
+fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
+    let trouble = || super::agent(name.split_once('.')?.0)?.trouble();
+    let ready = || {
+        let loaded = super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name));
+        loaded.filter(|loaded| !is_placed || loaded.is_started() || trouble().is_some())
+    };
+    let loaded = super::changed()?.wait_until(Deadline::after_ms(PATIENCE_MS), "", ready).map_err(|_| {
+        let cause = trouble().map_or_else(String::new, |trouble| format!(": {}", trouble.error));
+        Error::new(Code::NotReady, format!("{name} is not ready on the instance that it is to run on{cause}"))
+            .with_hint("see picodata.role.status()")
+    })?;
+    loaded.check_room().map(|()| loaded)
+}
+
+/// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`.
+fn admit(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<()> {
+    items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} are an array")))?;
+    let judge = || {
+        let (asker, state) = (access::asker()?, node.state());
+        let has = |role: &Role| role.live().any(|release| release.manifest.functions.contains(name));
+        if !state.programs.role_of(name).is_some_and(|role| has(role)) {
+            return Err(missing(Code::NoSuchFunction, "function", name, state.programs.functions().into_iter()));
+        }
+        asker.map_or(Ok(()), |by| {
+            by.judge(&state, &[Need { on: Target::Routine(name.into()), rights: Rights::EXECUTE }])
+        })
+    };
+    judge().or_else(|error| node.catch_up(deadline).map_or(Err(error), |()| judge()))
+}
+
+/// `picodata.call`: of a role's function here, of anything else in `query`.
+pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
+    let node = node::get()?;
+    let name = items(call.args())?.get(3).and_then(|name| Reader::new(name).str().ok());
+    if name.is_none_or(|name| node.state().programs.role_of(name).is_none()) {
+        return query::call::serve(call);
+    }
+    let bytes = call.copy();
+    let at = crud::call::at_key(Args::new(call.name(), &bytes)?)?;
+    admit(node, at.function, at.arguments, at.deadline)?;
+    let request =
+        request(at.function, at.arguments, Site::Master { bucket: at.place.1, is_write: at.is_write }, at.deadline)?;
+    let function = Remote { door: DOOR, here: answer, is_write: at.is_write };
+    call.reply(&router::get()?.run_at_owner(at.place, &function, &request, at.deadline)?)
+}
+
+/// `picodata.role.call(name[, args[, {on=, timeout=}]])`
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes) = (node::get()?, call.copy());
+    let mut given = Args::new(call.name(), &bytes)?;
+    let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));
+    let options = Options::read(given.optional()?, &[&["on", "timeout"]])?;
+    given.end()?;
+    let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_DEFAULT_MS);
+    let deadline = Deadline::after_ms(timeout_ms);
+    admit(node, name, args, deadline)?;
+    let request = |site| request(name, args, site, deadline);
+    call.reply(&match options.name("on")?.unwrap_or("any") {
+        "any" => send(node, || any_holder(node, name), &request(Site::Holder)?, deadline)?,
+        "all" => on_all(node, name, request(Site::Holder)?.into(), deadline)?,
+        instance => send(node, || Ok(instance.into()), &request(Site::Named)?, deadline)?,
+    })
+}
+
+/// Sends a call until it has begun somewhere, and never twice.
+fn send(node: &Node, to: impl Fn() -> Result<InstanceName>, request: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
+    router::get()?.patiently(deadline, true, || match to().map_err(Failure::NotSent)? {
+        here if here == node.me.name => answer(request).map_err(|error| Failure::Refused(error, 0)),
+        other => {
+            let peer = node.state().topology.instance(&other).and_then(|other| node.pool.peer(&other.address));
+            peer::call(&peer.map_err(Failure::NotSent)?, DOOR, request, deadline)
+        }
+    })
+}
+
+/// The instances on which a version with this function is placed. Errors: `NotReady` when there are none.
+fn holders(state: &State, name: &str) -> Result<Vec<InstanceName>> {
+    let mut found = Vec::new();
+    if let Some(role) = state.programs.role_of(name) {
+        for release in role.live().filter(|release| release.manifest.functions.contains(name)) {
+            let serves = |one: &&Instance| role.release_on(&one.name).is_some_and(|its| its.number == release.number);
+            found.extend(role.holders(state, release).into_iter().filter(serves).map(|one| one.name.clone()));
+        }
+    }
+    if found.is_empty() {
+        let error = Error::new(Code::NotReady, format!("the role of {name} is placed on no instance that is online"));
+        return Err(error.with_hint("see picodata.role.status()"));
+    }
+    Ok(found)
+}
+
+/// This instance if it can, else a healthy one by chance.
+fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
+    if super::serving(name).is_some_and(|here| here.is_started() && here.manifest().functions.contains(name)) {
+        return Ok(node.me.name.clone());
+    }
+    let state = node.state();
+    let is_troubled =
+        |one: &InstanceName| state.programs.role_of(name).is_some_and(|role| role.troubles.contains_key(one));
+    let best = holders(&state, name)?.into_iter().min_by_key(|one| (is_troubled(one), random::number()));
+    best.ok_or_else(|| Error::internal("a role has holders, and none is the best"))
+}
+
+/// A map of the holders' names to their results. Errors: the first of any, after all have run.
+fn on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
+    let holders = holders(&node.state(), name)?;
+    let task = |instance: &InstanceName| -> Task<Result<Vec<u8>>> {
+        let (instance, request) = (instance.clone(), Rc::clone(&request));
+        Box::new(move || send(node, || Ok(instance.clone()), &request, deadline))
+    };
+    let results = side_by_side::run("pico_role_call", FIBERS_MAX, holders.iter().map(task).collect())?;
+    let mut out = Vec::new();
+    write_map_len(&mut out, holders.len());
+    for (instance, result) in holders.iter().zip(results) {
+        write_str(&mut out, instance.as_str());
+        out.extend(result.map_err(|error| begun(error).about(instance))?);
+    }
+    Ok(out)
+}

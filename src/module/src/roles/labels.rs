@@ -1,0 +1,37 @@
+//! The labels of instances, by which roles are placed.
+
+use crate::host::{Call, Deadline, fiber};
+use crate::node::{Node, TIMEOUT_DEFAULT, propose};
+use catalog::op::PROGRAMS;
+use catalog::programs::ProgramChange;
+use catalog::{Entry, Op};
+use crud::request::Args;
+use model::Result;
+use model::options::texts;
+
+/// `picodata.set_labels(instance, labels)`: replaces all labels of an instance.
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let (instance, labels) = (args.text("the name of an instance")?.into(), texts(args.required("the labels")?)?);
+    args.end()?;
+    super::change(ProgramChange::SetLabels { instance, labels, are_given: false }, Deadline::after(TIMEOUT_DEFAULT))
+}
+
+/// Makes the option `labels` this instance's, if it is another than at its last start: otherwise what `set_labels` has
+/// set since stays.
+pub(super) fn announce(node: &'static Node) {
+    let (instance, labels) = (node.me.name.clone(), node.config.labels.clone());
+    if node.state().programs.given_labels.get(&instance).map_or(labels.is_empty(), |given| *given == labels) {
+        return;
+    }
+    let entry = Entry::new(Op::Programs(ProgramChange::SetLabels { instance, labels, are_given: true }));
+    let set = move || propose::propose_until_known(node, &entry, Deadline::after(TIMEOUT_DEFAULT)).map(drop);
+    let report = |error| log::error!("the labels of this instance were not set: {error}");
+    if set().is_err() {
+        // The cluster may be in the middle of an upgrade.
+        let upgraded =
+            move || node.wait_for(Deadline::NEVER, "the format", |now| (now.format >= PROGRAMS).then_some(()));
+        let later = fiber::spawn("pico_labels", move || upgraded().and_then(|()| set()).unwrap_or_else(report));
+        later.map(drop).unwrap_or_else(report);
+    }
+}

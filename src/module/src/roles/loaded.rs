@@ -1,0 +1,280 @@
+//! One version of a role in this process: its Lua, its life cycle, and the calls into it.
+
+use super::package::Package;
+use crate::host::lua::{answer_bytes, around_function, bytes_arg, uint_arg};
+use crate::host::script::{Arg, COMMON, Raised, Script};
+use crate::host::supervisor::{self, Group};
+use crate::host::{Deadline, audit};
+use crate::storage::programs::named;
+use catalog::programs::config::Config;
+use catalog::programs::{Manifest, Release, Trouble};
+use model::{Code, Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::{CStr, c_int};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use tasks::{Task, shown};
+use tlua::ffi::{self as lua, lua_State};
+
+static SANDBOX: Script = Script { name: c"=picodata.sandbox", source: include_str!("sandbox.lua"), uses: &[&COMMON] };
+pub(super) static LUA: Script =
+    Script { name: c"=picodata.runtime", source: include_str!("runtime.lua"), uses: &[&COMMON, &SANDBOX] };
+
+/// Calls of one version that run or wait on one instance.
+const CALLS_MAX: usize = 2_000;
+const CHECK_MS: u64 = 1_000;
+const ERROR_BYTES_MAX: usize = 1_000;
+
+thread_local! {
+    static LOADED: RefCell<BTreeMap<Group, Weak<Loaded>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+pub struct Loaded {
+    pub release: Arc<Release>,
+    /// Of its calls, and the fibers that they start. Lua knows the version by its number.
+    group: Group,
+    /// Of the fibers that `start` has started, from its beginning until `stop`.
+    life: Cell<Option<Group>>,
+    is_started: Cell<bool>,
+    config: RefCell<Config>,
+    /// Why one of the fibers of its life has ended.
+    crash: RefCell<Option<String>>,
+    pub(super) next_check: Cell<Deadline>,
+    pub(super) calls: Cell<usize>,
+    pub(super) is_retiring: Cell<bool>,
+}
+
+pub(super) fn trouble(step: &str, error: &Error) -> Trouble {
+    Trouble { step: step.to_owned(), error: error.to_text(ERROR_BYTES_MAX) }
+}
+
+/// The name of a function or task within its role.
+fn member(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(_, member)| member)
+}
+
+impl Loaded {
+    /// Runs `init.lua`; also returns what it offers. Errors: `Syntax`, `Config`, what it raises.
+    pub(super) fn load(release: Arc<Release>, package: &Package) -> Result<(Rc<Loaded>, Vec<u8>)> {
+        let loaded = Rc::new(Loaded {
+            config: RefCell::new(release.manifest.config.clone()),
+            release,
+            group: Group::open(),
+            life: Cell::new(None),
+            is_started: Cell::new(false),
+            crash: RefCell::default(),
+            next_check: Cell::new(Deadline::NEVER),
+            calls: Cell::new(0),
+            is_retiring: Cell::new(false),
+        });
+        LOADED.with_borrow_mut(|all| all.insert(loaded.group, Rc::downgrade(&loaded)));
+        let (name, deadline) = (&loaded.manifest().name, Deadline::after_ms(loaded.manifest().timeout_ms));
+        match loaded.run(loaded.group, c"load", name, package.0.clone(), deadline) {
+            Ok(offers) => Ok((loaded, offers)),
+            Err(raised) => {
+                loaded.unload();
+                Err(raised.error)
+            }
+        }
+    }
+
+    /// Stops it, and interrupts what still runs.
+    pub(super) fn unload(&self) {
+        self.stop();
+        self.group.close();
+        LOADED.with_borrow_mut(|all| all.remove(&self.group));
+        // It clears one entry of a table.
+        let _ = LUA.call(c"unload", &[Arg::Number(self.group.0)]);
+    }
+
+    pub fn manifest(&self) -> &Manifest {
+        &self.release.manifest
+    }
+
+    pub fn is_started(&self) -> bool {
+        self.is_started.get() && self.life.get().is_some_and(Group::is_open)
+    }
+
+    fn run(
+        &self,
+        group: Group,
+        entry: &'static CStr,
+        name: &str,
+        input: Vec<u8>,
+        until: Deadline,
+    ) -> Result<Vec<u8>, Raised> {
+        let (key, name, client) = (Arg::Number(self.group.0), member(name).to_owned(), audit::client());
+        let program =
+            move || audit::for_client(client, || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]));
+        supervisor::run_apart(group, until, program).map_err(|raised| self.scrubbed(raised))
+    }
+
+    fn scrubbed(&self, raised: Raised) -> Raised {
+        let text = self.config.borrow().scrub(&raised.error.to_string());
+        Raised { error: Error::from_text(raised.error.code, &text), ..raised }
+    }
+
+    /// Runs a step of the life cycle, if the role has it.
+    pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), Trouble> {
+        let group = self.life.get().filter(|life| life.is_open()).unwrap_or(self.group);
+        let ran = self.run(group, c"hook", step, config.revealed(), Deadline::after_ms(self.manifest().timeout_ms));
+        ran.map(drop).map_err(|raised| trouble(step, &Error::internal(config.scrub(&raised.error.to_string()))))
+    }
+
+    /// Has it run with this configuration, and checks its health when that is due. After a failure it is stopped.
+    /// `may_start` is asked at the last moment.
+    pub(super) fn keep_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
+        self.tend(config, may_start).inspect_err(|_| self.stop())
+    }
+
+    fn tend(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
+        let is_changed = *self.config.borrow() != *config;
+        if !self.is_started() || is_changed && !self.manifest().hooks.contains("configure") {
+            self.stop();
+            if !may_start() {
+                return Ok(());
+            }
+            self.config.replace(config.clone());
+            self.life.set(Some(Group::open()));
+            self.hook("start", config)?;
+            self.is_started.set(true);
+            self.next_check.set(Deadline::after_ms(0));
+        } else if is_changed {
+            self.hook("configure", config)?;
+            self.config.replace(config.clone());
+        }
+        if self.next_check.get().has_passed() {
+            self.hook("check", config)?;
+            let has_check = self.manifest().hooks.contains("check");
+            self.next_check.set(if has_check { Deadline::after_ms(CHECK_MS) } else { Deadline::NEVER });
+        }
+        self.crash.take().map_or(Ok(()), |error| Err(trouble("a fiber", &Error::internal(error))))
+    }
+
+    /// Also after a `start` that failed, which may have taken something.
+    pub(super) fn stop(&self) {
+        if self.life.get().is_none() {
+            return;
+        }
+        self.is_started.set(false);
+        let config = self.config.borrow().clone();
+        if let Err(Trouble { error, .. }) = self.hook("stop", &config) {
+            log::warn!("role {}: stop: {error}", self.manifest().name);
+        }
+        self.end_fibers();
+        self.life.set(None);
+        self.crash.take();
+        self.next_check.set(Deadline::NEVER);
+    }
+
+    /// Ends the fibers of its life at once. Does not yield.
+    pub(super) fn end_fibers(&self) {
+        self.life.get().inspect(|life| life.close());
+    }
+
+    /// Errors: `NotReady` when it takes no call just now.
+    pub(super) fn check_room(&self) -> Result<()> {
+        super::memory::check()?;
+        if self.calls.get() >= CALLS_MAX {
+            return Err(Error::new(
+                Code::NotReady,
+                format!("{CALLS_MAX} calls of the role run on this instance already"),
+            ));
+        }
+        Ok(())
+    }
+
+    fn counted(&self, entry: &'static CStr, name: &str, input: Vec<u8>, deadline: Deadline) -> Result<Vec<u8>, Raised> {
+        self.calls.set(self.calls.get() + 1);
+        let result = self.run(self.group, entry, name, input, deadline);
+        if self.calls.replace(self.calls.get() - 1) == 1 && self.is_retiring.get() {
+            super::wake_agents();
+        }
+        result
+    }
+
+    /// Calls a function with a MessagePack array of arguments.
+    pub(super) fn call(&self, name: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
+        self.counted(c"call", name, args.to_vec(), deadline).map_err(|raised| named(raised, name).error)
+    }
+
+    /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
+    pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, Raised> {
+        self.counted(c"compute", &task.name, shown::order(task, None), deadline)
+    }
+
+    /// Whether the version was ended, with all that ran in it.
+    pub fn is_unloaded(&self) -> bool {
+        !self.group.is_open()
+    }
+
+    /// Runs the transaction of a task on this fiber: with what was computed, its `apply`.
+    pub fn handle(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, Raised> {
+        let id = task.id().to_string();
+        let args = [
+            Arg::Number(self.group.0),
+            member(&task.name).into(),
+            id.as_str().into(),
+            Arg::Number(task.attempt.into()),
+            shown::key(task).map_or(Arg::Nil, Arg::Bytes),
+            task.idempotency_key.as_deref().map_or(Arg::Nil, Arg::from),
+            task.args.as_ref().map_or(Arg::Nil, |args| Arg::Bytes(args)),
+            computed.map_or(Arg::Nil, Arg::Bytes),
+        ];
+        supervisor::run(Some(self.group), || LUA.call(c"handle", &args)).map_err(|raised| self.scrubbed(raised))
+    }
+}
+
+/// `core.group()`: the number of the running program's group, or nothing.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn group(l: *mut lua_State) -> c_int {
+    // SAFETY: a C call has room for one result.
+    Group::current().map(|group| unsafe { lua::lua_pushnumber(l, group.0 as f64) }).is_some().into()
+}
+
+/// `core.supervise(function, group)`: runs the body of a role's fiber; returns nothing when its group is closed.
+///
+/// # Safety
+/// As `group`.
+pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
+    // SAFETY: works on the stack of this call, on top of which the function leaves what it raised.
+    unsafe {
+        let Some(group) = uint_arg(l, 2).map(Group).filter(|group| group.is_open()) else { return 0 };
+        lua::lua_settop(l, 1);
+        around_function(l, |body| {
+            let raised = || Error::new(Code::Procedure, "").into();
+            supervisor::run(Some(group), || body().then_some(()).ok_or_else(raised)).map_err(
+                |Raised { error, .. }| {
+                    if error.code != Code::Procedure {
+                        let reason = error.to_string();
+                        lua::lua_pushlstring(l, reason.as_ptr().cast(), reason.len());
+                    }
+                    error
+                },
+            )
+        })
+    }
+}
+
+/// `core.fiber_failed(key, group, error)`: returns the error without secrets. One of `start`'s fibers fails its role.
+///
+/// # Safety
+/// As `group`.
+pub unsafe extern "C-unwind" fn fiber_failed(l: *mut lua_State) -> c_int {
+    // SAFETY: the string is an argument and stays on the stack until this function returns.
+    unsafe {
+        answer_bytes(l, || {
+            let loaded = LOADED.with_borrow(|all| all.get(&Group(uint_arg(l, 1)?))?.upgrade());
+            let Some(loaded) = loaded else { return Ok(b"a fiber of a role that has ended".to_vec()) };
+            let error = loaded.config.borrow().scrub(&String::from_utf8_lossy(bytes_arg(l, 3).unwrap_or_default()));
+            if loaded.life.get() == uint_arg(l, 2).map(Group) {
+                loaded.crash.replace(Some(error.clone()));
+                super::wake_agents();
+            }
+            Ok(error.into_bytes())
+        })
+    }
+}

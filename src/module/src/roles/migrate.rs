@@ -1,0 +1,134 @@
+//! On the Raft leader: runs the migrations of roll-outs. `catalog::programs::migration` says why each step runs once.
+
+use super::loaded::trouble;
+use super::package::{self, Package};
+use crate::host::{Deadline, failpoint, fiber};
+use crate::node::{Node, TIMEOUT_DEFAULT};
+use crate::query::{self, Once};
+use catalog::programs::migration::{Progress, Receipt, Script};
+use catalog::programs::{ProgramChange, RoleChange};
+use catalog::{Guard, Op};
+use model::{Code, Error, Result};
+use wire::message::encode;
+use xxhash_rust::xxh3::xxh3_64;
+
+const RETRY_S: f64 = 0.2;
+/// How often one leader tries a step whose outcome is unknown, or that the state of the cluster has failed.
+const ATTEMPTS_MAX: usize = 5;
+
+pub fn start(node: &'static Node) -> Result<()> {
+    fiber::spawn("pico_migrate", move || {
+        while !fiber::is_cancelled() {
+            let state = node.state();
+            match state.programs.roles.values().find(|role| role.script().is_some()) {
+                None => _ = node.catalog.changed.wait(Deadline::NEVER),
+                Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
+                Some(role) => Runner::take_over(node, &role.name).and_then(Runner::run_file).unwrap_or_else(|error| {
+                    log::warn!("role {}: its migration is interrupted: {error}", role.name);
+                    fiber::sleep(RETRY_S);
+                }),
+            }
+        }
+    })
+    .map(drop)
+}
+
+struct Runner<'a> {
+    node: &'static Node,
+    role: &'a str,
+    rollout: u64,
+    /// As of this runner's last entry: with its ticket.
+    script: Script,
+}
+
+impl<'a> Runner<'a> {
+    fn take_over(node: &'static Node, role: &'a str) -> Result<Self> {
+        let (rollout, script) = present(node, role)?;
+        let mut runner = Self { node, role, rollout, script };
+        runner.go_on(Progress::Resumed).map(|()| runner)
+    }
+
+    /// Returns the next ticket.
+    fn note(&self, progress: Progress) -> Result<u64> {
+        let change = RoleChange::Migrate { ticket: self.script.ticket, progress };
+        let op = Op::Programs(ProgramChange::Role { name: self.role.to_owned(), change });
+        Ok(self.node.propose(op, Deadline::after(TIMEOUT_DEFAULT))?.version - 1)
+    }
+
+    fn go_on(&mut self, progress: Progress) -> Result<()> {
+        let ticket = self.note(progress)?;
+        self.script =
+            Some(present(self.node, self.role)?.1).filter(|now| now.ticket == ticket).ok_or_else(overtaken)?;
+        Ok(())
+    }
+
+    fn run_file(mut self) -> Result<()> {
+        let file = self.script.files.get(self.script.file).ok_or_else(overtaken)?.name.clone();
+        let (up, down) = Package::stored(&self.node.state().programs, self.script.archive)?.statements(&file)?;
+        let steps = match self.script {
+            // One by one: each may find nothing to undo.
+            Script { is_partial: true, .. } => down.unwrap_or_default(),
+            Script { is_down: true, .. } => package::steps(down.unwrap_or_default())?,
+            _ => package::steps(up)?,
+        };
+        let mut attempts = 1;
+        while let Some(text) = steps.get(self.script.step) {
+            failpoint::reach("migration.step_begins");
+            let ran = self.run_step(&file, text);
+            failpoint::reach("migration.step_done");
+            match ran {
+                Err(error) if may_pass(error.code) && attempts < ATTEMPTS_MAX => {
+                    attempts += 1;
+                    self.go_on(Progress::Resumed)?;
+                }
+                Err(error) if !(self.script.is_partial && finds_nothing(error.code)) => {
+                    let (instance, error) = (self.node.me.name.clone(), trouble(&file, &error).error);
+                    return self.note(Progress::Failed { instance, error }).map(drop);
+                }
+                _ => {
+                    attempts = 1;
+                    self.go_on(Progress::Stepped)?;
+                }
+            }
+        }
+        self.note(Progress::FileDone).map(drop)
+    }
+
+    fn run_step(&self, file: &str, text: &str) -> Result<()> {
+        let Script { ticket, receipt, is_down, step, .. } = self.script;
+        let has_run = match receipt {
+            Some(Receipt::Prepared(id)) => self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
+                let is_over = state.schema.finished_last() >= id;
+                is_over.then(|| state.schema.finished.get(&id) == Some(&None))
+            })?,
+            receipt => receipt.is_some(),
+        };
+        if has_run {
+            return Ok(());
+        }
+        let receipt = xxh3_64(&encode(&(self.rollout, file, is_down, step))?) as i64;
+        let once = Once { guard: Guard::Migration { role: self.role.to_owned(), ticket }, receipt };
+        query::run_own(&encode(&[text])?, Some(once)).map(drop)
+    }
+}
+
+/// The id of a role's roll-out, and its script.
+fn present(node: &Node, role: &str) -> Result<(u64, Script)> {
+    let state = node.state();
+    let role = state.programs.role(role)?;
+    role.rollout.as_ref().map(|rollout| rollout.id).zip(role.script().cloned()).ok_or_else(overtaken)
+}
+
+fn overtaken() -> Error {
+    Error::new(Code::Cancelled, "another instance has taken it over")
+}
+
+/// Not after a conflict or a lack of memory: rows of a global table leave their receipt also when they are refused.
+fn may_pass(code: Code) -> bool {
+    code == Code::Unknown || code.is_retryable() && !matches!(code, Code::Conflict | Code::Storage)
+}
+
+fn finds_nothing(code: Code) -> bool {
+    use Code::{InUse, NoSuchColumn, NoSuchFunction, NoSuchIndex, NoSuchRole, NoSuchTable};
+    matches!(code, NoSuchTable | NoSuchColumn | NoSuchIndex | NoSuchFunction | NoSuchRole | InUse)
+}

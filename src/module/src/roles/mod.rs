@@ -1,0 +1,162 @@
+//! Roles: the programs of applications, deployed through the catalog and run by every instance.
+//!
+//! | | |
+//! |---|---|
+//! | `admin`, `package`, `status` | what operators ask for, and the files that they bring |
+//! | `migrate` | on the Raft leader: the migrations of a roll-out |
+//! | `agent`, `seat` | one fiber for each role brings this instance in line with the catalog |
+//! | `loaded`, `call`, `memory` | a version in Lua, the way to its functions, and the memory of all of them |
+
+pub mod admin;
+mod agent;
+pub mod call;
+pub mod labels;
+pub mod loaded;
+pub mod memory;
+mod migrate;
+mod package;
+mod seat;
+pub mod status;
+
+use crate::access::logins;
+use crate::host::{Call, Deadline, Event, fiber, supervisor};
+use crate::node::schema_change::{self, Everywhere};
+use crate::node::{self, Node};
+use agent::Agent;
+use catalog::programs::ProgramChange;
+use catalog::{Instance, Op, Setting, State};
+pub use loaded::Loaded;
+use model::{Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+pub const APPLIED_DOOR: &str = "picodata.peer.roles_applied";
+
+/// How long the start of the process waits for roles, and its end.
+const START_MS: u64 = 60_000;
+const STOP_MS: u64 = 2_000;
+
+thread_local! {
+    static AGENTS: RefCell<BTreeMap<String, Rc<Agent>>> = const { RefCell::new(BTreeMap::new()) };
+    static CHANGED: Cell<Option<&'static Event>> = const { Cell::new(None) };
+    /// The catalog version that the agents were last told of.
+    static TOLD: Cell<u64> = const { Cell::new(0) };
+    static IS_ENDING: Cell<bool> = const { Cell::new(false) };
+}
+
+pub fn start(node: &'static Node) -> Result<()> {
+    CHANGED.set(Some(Box::leak(Box::new(Event::new()?))));
+    memory::start()?;
+    migrate::start(node)
+}
+
+/// Fires when what roles serve here may have changed.
+pub fn changed() -> Result<&'static Event> {
+    CHANGED.get().ok_or_else(|| Error::internal("roles are not started"))
+}
+
+fn notify() {
+    CHANGED.get().inspect(|changed| changed.notify_all());
+}
+
+/// The catalog changed. Does not wait.
+pub fn on_change(node: &'static Node, state: &State) {
+    if TOLD.replace(state.version) == state.version {
+        return;
+    }
+    supervisor::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
+    memory::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
+    for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_ENDING.get()) {
+        if let Err(error) = start_agent(node, name) {
+            log::error!("role {name}: no fiber: {error}");
+        }
+    }
+    wake_agents();
+}
+
+fn start_agent(node: &'static Node, name: &str) -> Result<()> {
+    let agent = Rc::new(Agent::new(node, name)?);
+    let running = Rc::clone(&agent);
+    fiber::spawn("pico_role", move || {
+        running.run();
+        AGENTS.with_borrow_mut(|agents| agents.remove(&running.name));
+        notify();
+    })?;
+    AGENTS.with_borrow_mut(|agents| agents.insert(name.to_owned(), agent));
+    Ok(())
+}
+
+fn agent(role: &str) -> Option<Rc<Agent>> {
+    AGENTS.with_borrow(|agents| agents.get(role).cloned())
+}
+
+fn agents() -> Vec<Rc<Agent>> {
+    AGENTS.with_borrow(|agents| agents.values().cloned().collect())
+}
+
+fn wake_agents() {
+    agents().iter().for_each(|agent| agent.due.wake());
+}
+
+/// The version that takes new calls of a function or task, such as `shop.total`, on this instance.
+pub fn serving(name: &str) -> Option<Rc<Loaded>> {
+    agent(name.split_once('.')?.0)?.serving()
+}
+
+/// The versions that are placed here and take new calls.
+pub fn started() -> Vec<Rc<Loaded>> {
+    agents().iter().filter_map(|agent| agent.serving()).filter(|loaded| loaded.is_started()).collect()
+}
+
+/// Waits until all roles here are as the catalog says now, or have failed to be.
+fn await_agents(node: &Node, deadline: Deadline) -> Result<()> {
+    let version = node.state().version;
+    let have_followed = || agents().iter().all(|agent| agent.followed.get() >= version).then_some(());
+    changed()?.wait_until(deadline, "the roles of this instance", have_followed)
+}
+
+/// The last step of an instance's start.
+pub fn await_start(node: &'static Node) {
+    labels::announce(node);
+    wake_agents();
+    if let Err(error) = await_agents(node, Deadline::after_ms(START_MS)) {
+        log::warn!("{error}");
+    }
+}
+
+/// Stops all roles, before the process ends.
+pub fn shut_down() -> Result<()> {
+    IS_ENDING.set(true);
+    wake_agents();
+    changed()?.wait_until(Deadline::after_ms(STOP_MS), "roles to stop", || agents().is_empty().then_some(()))
+}
+
+/// Proposes a change, and waits until every online instance has followed it.
+pub fn change(change: ProgramChange, deadline: Deadline) -> Result<()> {
+    let node = node::get()?;
+    let is_about_roles = matches!(change, ProgramChange::Role { .. } | ProgramChange::SetLabels { .. });
+    node.propose(Op::Programs(change), deadline)?;
+    await_everywhere(node, is_about_roles, deadline)
+}
+
+fn await_everywhere(node: &'static Node, with_roles: bool, deadline: Deadline) -> Result<()> {
+    let everywhere = Everywhere {
+        door: if with_roles { APPLIED_DOOR } else { schema_change::CATCH_UP_DOOR },
+        what: "the change",
+        includes: Instance::is_online,
+        here: if with_roles { applied } else { schema_change::applied },
+    };
+    schema_change::wait_everywhere(node, &everywhere, node.state().index, deadline)
+}
+
+fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    schema_change::applied(node, index, deadline)?;
+    await_agents(node, deadline)?;
+    logins::await_in_place(node, deadline)
+}
+
+/// `picodata.peer.roles_applied(index, seconds)`: returns when the roles here have followed an entry of the log.
+pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
+    schema_change::serve_wait(call, applied)
+}

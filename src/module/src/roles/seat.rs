@@ -1,0 +1,71 @@
+//! The lease of a role with `place: one`, on the instance that has its seat. `Tenancy` says why no two meet.
+
+use super::agent::Agent;
+use crate::host::{Deadline, clock, fiber};
+use catalog::programs::{Seat, Tenancy};
+use std::cell::Cell;
+use std::rc::Rc;
+
+const RENEW_MS: u64 = Tenancy::LEASE_MS / 8;
+
+#[derive(Default)]
+pub struct Lease {
+    tenancy: Cell<Tenancy>,
+    is_kept: Cell<bool>,
+}
+
+fn now_ms() -> u64 {
+    clock::since_boot_ns() / 1_000_000
+}
+
+impl Lease {
+    pub fn holds(&self) -> bool {
+        self.tenancy.get().holds(now_ms())
+    }
+
+    /// After the usual pause, or when the lease begins or ends.
+    fn next_look(&self) -> Deadline {
+        let (Tenancy { from_ms, until_ms, .. }, now_ms) = (self.tenancy.get(), now_ms());
+        let ahead = [from_ms, until_ms].into_iter().filter(|at_ms| *at_ms > now_ms).map(|at_ms| at_ms - now_ms);
+        Deadline::after_ms(ahead.fold(RENEW_MS, u64::min))
+    }
+}
+
+/// The role's seat, if it is this process's.
+fn own_seat(agent: &Agent) -> Option<Seat> {
+    let seat = agent.node.state().programs.roles.get(&agent.name)?.seat.clone()?;
+    (seat.instance == agent.node.me.name && seat.incarnation == agent.node.facts.incarnation.get()).then_some(seat)
+}
+
+/// Has the lease renewed as long as this process has the seat. By a fiber of its own: the agent may be waiting for the role.
+pub fn keep(agent: &Rc<Agent>) {
+    if !agent.lease.is_kept.get() && own_seat(agent).is_some() {
+        let renewing = Rc::clone(agent);
+        agent.lease.is_kept.set(fiber::spawn("pico_seat", move || renew(&renewing)).is_ok());
+    }
+}
+
+fn renew(agent: &Agent) {
+    let (lease, mut held) = (&agent.lease, false);
+    let mut enforce = || {
+        if held != lease.holds() {
+            held = !held;
+            agent.due.wake();
+        }
+        if !held {
+            agent.loaded().filter(|loaded| loaded.release.is_exclusive()).for_each(|loaded| loaded.end_fibers());
+        }
+        held
+    };
+    while (enforce() || own_seat(agent).is_some()) && !fiber::is_cancelled() {
+        let (began_ms, next) = (now_ms(), lease.next_look());
+        if let (Ok(()), Some(seat)) = (agent.node.catch_up(next), own_seat(agent)) {
+            let mut tenancy = lease.tenancy.get();
+            tenancy.confirm(&seat, began_ms, now_ms());
+            lease.tenancy.set(tenancy);
+        }
+        enforce();
+        fiber::sleep(next.left_s());
+    }
+    lease.is_kept.set(false);
+}

@@ -1,0 +1,95 @@
+//! `picodata.role.status`: roles as the catalog knows them.
+
+use crate::access;
+use crate::host::{Call, Deadline};
+use crate::node;
+use catalog::programs::{Release, Role};
+use catalog::{Instance, InstanceState, Shared, State};
+use crud::request::Args;
+use model::msgpack::{Reader, write_array_len};
+use model::{Error, Result};
+use serde_json::{Value, json};
+use wire::message::encode;
+
+/// How long it waits to be up to date: without a leader it shows what it has.
+const CATCH_UP_MS: u64 = 500;
+
+/// `status([name])`: one role, or an array of all.
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let name = args.optional()?.map(|name| Reader::new(name).str().map(str::to_owned)).transpose()?;
+    args.end()?;
+    let node = node::get()?;
+    let _ = node.catch_up(Deadline::after_ms(CATCH_UP_MS));
+    let state = node.state();
+    if let Some(name) = name {
+        return call.reply(&of(&state, &name)?);
+    }
+    let mut out = Vec::new();
+    write_array_len(&mut out, state.programs.roles.len());
+    state.programs.roles.keys().try_for_each(|name| of(&state, name).map(|role| out.extend(role)))?;
+    call.reply(&out)
+}
+
+/// Errors: `NoSuchRole`.
+pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
+    let role = state.programs.role(name)?;
+    let manifest = role.current.as_ref().map(|release| &release.manifest);
+    let may_see = access::is_monitor()? || access::is_operator()?;
+    let config =
+        manifest.filter(|_| may_see).map(|manifest| crud::json::shown(&manifest.config.shown())).transpose()?;
+    let config = config.map(|text| text.parse::<Value>()).transpose().map_err(|e| Error::internal(e.to_string()))?;
+    let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
+    let migrated = state.programs.migrated.get(name).into_iter().flatten();
+    encode(&without_nulls(json!({
+        "name": name,
+        "state": role.condition(state),
+        "version": version(role.current.as_ref()),
+        "next_version": version(role.rollout.as_ref().map(|rollout| &rollout.to)),
+        "previous_version": version(role.previous.as_ref()),
+        "config": config,
+        "functions": manifest.map(|manifest| &manifest.functions),
+        "tasks": manifest.map(|manifest| manifest.tasks.keys().collect::<Vec<_>>()),
+        "migrations": migrated.map(|migration| &migration.name).collect::<Vec<_>>(),
+        "migrating": role.script().and_then(|script| script.files.get(script.file)).map(|file| &file.name),
+        "failure": role.failure.as_ref().map(|failure| without_nulls(json!({
+            "version": failure.version,
+            "instance": failure.instance,
+            "step": failure.trouble.step,
+            "error": may_see.then_some(&failure.trouble.error),
+        }))),
+        "instances": instances.map(|instance| on_instance(state, role, instance, may_see)).collect::<Vec<_>>(),
+    })))
+}
+
+fn on_instance(state: &State, role: &Role, instance: &Instance, may_see: bool) -> Value {
+    let name = &instance.name;
+    let (release, trouble) = (role.release_on(name), role.troubles.get(name));
+    let condition = match release {
+        _ if !instance.is_online() => "offline",
+        _ if role.switching().and_then(|rollout| rollout.turn.as_ref()).is_some_and(|(of, _)| of == name) => {
+            "upgrading"
+        }
+        _ if trouble.is_some() => "unhealthy",
+        Some(release) if role.is_held_by(state, release, name) => "running",
+        Some(_) => "loaded",
+        None => "absent",
+    };
+    without_nulls(json!({
+        "name": name,
+        "version": version(release),
+        "state": condition,
+        "step": trouble.map(|trouble| &trouble.step),
+        "error": trouble.filter(|_| may_see).map(|trouble| &trouble.error),
+    }))
+}
+
+fn version(release: Option<&Shared<Release>>) -> Option<&str> {
+    release.map(|release| release.manifest.version.as_str())
+}
+
+/// In Lua a null is true.
+fn without_nulls(mut object: Value) -> Value {
+    object.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+    object
+}

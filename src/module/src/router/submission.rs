@@ -1,0 +1,90 @@
+//! From a task as a user asks for it to its row: the handler's policy, and where the key lies.
+
+use super::Router;
+use crate::host::{Deadline, clock, random};
+use crate::node;
+use catalog::State;
+use crud::wire;
+use model::error::missing;
+use model::msgpack::Reader;
+use model::routine::RoutineKind;
+use model::{Code, Error, Result, RoleId};
+use sql::cluster::Operation;
+use tasks::request::Request;
+use tasks::{Home, Id, Policy, Submission, Task};
+
+static PROCEDURES: Policy =
+    Policy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
+
+pub fn is_procedure(state: &State, name: &str) -> bool {
+    state.schema.routines.get(name).is_some_and(|routine| routine.kind == RoutineKind::Procedure)
+}
+
+/// The policy of a handler. Errors: `NoSuchFunction` with the nearest name.
+pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s Policy> {
+    match state.programs.handler(name) {
+        Some(handler) => Ok(&handler.policy),
+        None if is_procedure(state, name) => Ok(&PROCEDURES),
+        None => {
+            let names = state.programs.manifests().flat_map(|manifest| manifest.tasks.keys());
+            let names = names.chain(state.schema.routines.keys()).map(String::as_str).filter(|known| *known != name);
+            let mut error = missing(Code::NoSuchFunction, "handler for the task", name, names);
+            error.hint.get_or_insert_with(|| "declare it in the `tasks` of a role, or name a procedure".into());
+            Err(error)
+        }
+    }
+}
+
+impl Router {
+    /// Where the key of a submission lies, if it has one. Errors: `NoSuchTable`, `Argument`, those of a key.
+    pub fn home_of(&self, submission: &Submission) -> Result<Option<Home>> {
+        let Some((table, key)) = &submission.place else { return Ok(None) };
+        let snapshot = self.snapshot();
+        let route = snapshot.table(table)?;
+        if route.tier.is_none() {
+            let error = Error::new(Code::Argument, format!("table \"{table}\" is global: its keys live everywhere"));
+            return Err(error.with_hint("name a sharded table, or none"));
+        }
+        let (hash, whole) = route.writer().hashes_of_key(key)?;
+        Ok(Some(Home { hash, scope: whole ^ u64::from(route.layout.table.id) }))
+    }
+
+    /// The row for the MessagePack options of `submit`. Does not yield.
+    ///
+    /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
+    pub fn task_of(&self, options: &[u8], by: RoleId) -> Result<Task> {
+        let (submission, state) = (Submission::read(options)?, node::get()?.state());
+        let (policy, home) = (policy_of(&state, &submission.task)?, self.home_of(&submission)?);
+        state.judge_execute(by, &submission.task)?;
+        Ok(submission.into_task(policy, home, by, clock::wall_us(), [random::number(), random::number()]))
+    }
+
+    /// Runs a transaction of SQL that submits tasks; returns the array of its operations' answers, and the tasks' ids.
+    ///
+    /// Errors: as `task_of` and `transaction`.
+    pub fn submit(
+        &self,
+        operations: &[Operation],
+        tasks: &[Vec<u8>],
+        by: RoleId,
+        deadline: Deadline,
+    ) -> Result<(Vec<u8>, Vec<String>)> {
+        let follow_ups: Vec<Task> = tasks.iter().map(|options| self.task_of(options, by)).collect::<Result<_>>()?;
+        let ids = follow_ups.iter().map(|task| task.id().to_string()).collect();
+        self.make_task_table(deadline)?;
+        let at = match (operations.iter().find(|operation| !operation.table.is_global()), &follow_ups[..]) {
+            // By itself it is no follow-up: a full queue or a key that is taken is an error.
+            (None, [task]) if operations.is_empty() => {
+                return self.ask(by, &Request::Submit(Box::new(task.clone())), deadline).map(|_| (vec![0x90], ids));
+            }
+            (None, tasks) => tasks.first().map_or(Id::MIN, Task::id),
+            (Some(first), _) => self.only_target(operations).map(|_| Id::in_bucket(first.bucket, 0))?,
+        };
+        let operation = super::transaction::joined(operations).into();
+        let answer = self.ask(by, &Request::Transact { at, operation, follow_ups }, deadline)?;
+        match wire::read_answer(&mut Reader::new(&answer))? {
+            wire::Answer::Done(done) => Ok((done.first.unwrap_or(&[0x90]).to_vec(), ids)),
+            wire::Answer::Refused(error, _) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! Many jobs in one transaction: it is the log and the replicas that take the time, not the rows.
+//!
+//! ```text
+//! jobs      each between savepoints, without a yield, for a slice at most; those that are left get the next transaction
+//! seal      the agenda's counts follow; the next transaction may begin
+//! commit    the log, then the members in sync
+//! publish   new tasks are offered, results are answered
+//! ```
+//!
+//! A handler that waits makes Tarantool undo the whole transaction. Its task is blamed, and all jobs are run again.
+
+use super::master::{self, Master};
+use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, supervisor, txn};
+use crate::replication::acks;
+use crate::router::TableRoute;
+use crate::storage::{BoxStore, TableSet, procedure::begun};
+use crud::batch::Steps;
+use crud::wire::{FLAG_NO_RETURN, Verb, write_op_head};
+use model::{BucketId, Code, Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use tasks::agenda::{Lane, Obstacle};
+use tasks::rules::{self, Store};
+use tasks::{Id, MS, State, Task};
+
+const SLICE_NS: u64 = 4_000_000;
+/// Bytes of rows of tasks after which a transaction takes no further job.
+const SLICE_BYTES: usize = 4 << 20;
+/// How soon a task is looked at again whose job could not write.
+pub const RETRY_US: i64 = 100 * MS;
+const STALE_OFFERS_MAX: usize = 256;
+const WARY_MS: u64 = 1_000;
+/// A row may always grow by this much, for the words of its error.
+const GROWTH_BYTES_FREE: usize = 2 << 10;
+
+/// What a transaction has done that the agenda has to hear of.
+pub struct Ledger {
+    pub master: &'static Master,
+    pub state: Arc<catalog::State>,
+    table: Rc<TableRoute>,
+    now_us: i64,
+    bytes_max: usize,
+    changes: Vec<(Option<Task>, Option<Task>)>,
+    /// Of the rows that were written, and by how much they have grown.
+    bytes: (usize, usize),
+    /// For each queue, the tasks that have come, and those that have started.
+    counts: Vec<(String, usize, usize)>,
+    /// Tasks that have become due.
+    pub due: Vec<Task>,
+    /// Tasks whose offers were used up.
+    picked: Vec<Id>,
+    /// Tasks whose handlers have run, and whether the last one must never run again, or has waited.
+    pub handled: Vec<Id>,
+    pub is_irrevocable: bool,
+    pub has_waited: bool,
+    has_read: bool,
+}
+
+/// A transaction, as its jobs see it.
+pub struct Batch<'a> {
+    rows: crud::batch::Batch<'a, BoxStore, TableSet>,
+    pub ledger: Ledger,
+}
+
+/// A part of a transaction that is kept or undone as a whole.
+pub struct Part<'a, 'b> {
+    pub steps: &'a mut Steps<'b>,
+    pub ledger: &'a mut Ledger,
+}
+
+impl Batch<'_> {
+    pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Part<'_, '_>) -> Result<T>) -> Result<T> {
+        let (kept, ledger) = (self.ledger.changes.len(), &mut self.ledger);
+        let result = self.rows.attempt(|steps| guard::contain(|| work(&mut Part { steps, ledger })));
+        result.inspect_err(|_| self.ledger.changes.truncate(kept))
+    }
+
+    /// The next task that can begin, of the lanes that `takes` wants. None when there is none, or many offers were stale.
+    pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool) -> Result<Option<Task>> {
+        let agenda = &self.ledger.master.agenda;
+        let is_first = |task: &Task| !matches!(agenda.borrow().obstacle(task), Some(Obstacle::Earlier(_)));
+        for _ in 0..STALE_OFFERS_MAX {
+            let Some(offer) = agenda.borrow_mut().pick(&takes, |queue| self.ledger.counts_of(queue).1) else { break };
+            self.ledger.picked.push(offer.id);
+            match self.ledger.read(offer.id)?.filter(|task| offer.holds_for(task) && is_first(task)) {
+                Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.ledger.now_us) => {
+                    self.attempt(|part| rules::age(part, task))?;
+                }
+                Some(task) => return Ok(Some(task)),
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Ledger {
+    fn new(master: &'static Master) -> Result<Ledger> {
+        let state = master.node.state();
+        Ok(Ledger {
+            master,
+            table: master::table()?,
+            now_us: clock::wall_us(),
+            bytes_max: master.bytes_max(&state),
+            state,
+            changes: Vec::new(),
+            bytes: (0, 0),
+            counts: Vec::new(),
+            due: Vec::new(),
+            picked: Vec::new(),
+            handled: Vec::new(),
+            is_irrevocable: false,
+            has_waited: false,
+            has_read: false,
+        })
+    }
+
+    pub fn bucket(&self, id: Id) -> BucketId {
+        id.bucket(self.table.writer().bucket_count)
+    }
+
+    fn read(&mut self, id: Id) -> Result<Option<Task>> {
+        self.master.read(&self.table, id).inspect(|_| self.has_read = true)
+    }
+
+    fn counts_of(&self, queue: &str) -> (usize, usize) {
+        self.counts.iter().find(|(of, ..)| of == queue).map_or((0, 0), |(_, come, started)| (*come, *started))
+    }
+
+    fn count(&mut self, queue: &str, come: usize, started: usize) {
+        match self.counts.iter_mut().find(|(of, ..)| of == queue) {
+            Some(counts) => (counts.1, counts.2) = (counts.1 + come, counts.2 + started),
+            None => self.counts.push((queue.to_owned(), come, started)),
+        }
+    }
+
+    /// Whether the transaction should take no more work.
+    pub fn is_full(&self) -> bool {
+        let is_alone = self.is_irrevocable || self.has_waited || !self.master.wary_until.get().has_passed();
+        self.bytes.0 >= SLICE_BYTES || is_alone && !self.handled.is_empty()
+    }
+
+    /// Errors: `QueueFull` when rows of tasks would take more than this share of their memory, in percent.
+    fn check_memory(&self, more: usize, percent: usize) -> Result<()> {
+        if self.master.agenda.borrow().bytes() + self.bytes.1 + more <= self.bytes_max / 100 * percent {
+            return Ok(());
+        }
+        let message = format!("tasks have their limit of {} KiB on a replicaset", self.bytes_max >> 10);
+        Err(Error::new(Code::QueueFull, message)
+            .with_hint("let tasks end, cancel dead ones, remember keys for less long, or raise task_memory_percent"))
+    }
+
+    /// Has the tasks from this pick on offered again.
+    fn put_back(&mut self, from: usize, after_us: i64) {
+        let mut agenda = self.master.agenda.borrow_mut();
+        self.picked.drain(from..).for_each(|id| agenda.timers.set(self.now_us + after_us, id));
+        self.master.announce();
+    }
+
+    pub fn put_last_back(&mut self) {
+        self.put_back(self.picked.len().saturating_sub(1), RETRY_US);
+    }
+
+    /// A handler has waited: the last one if that was seen, otherwise any of them.
+    fn blame(&self) {
+        match self.handled.last().filter(|_| self.has_waited || self.handled.len() == 1) {
+            Some(id) => _ = self.master.blamed.borrow_mut().insert(*id),
+            None => self.master.wary_until.set(Deadline::after_ms(WARY_MS)),
+        }
+    }
+
+    fn publish(&self) {
+        let (mut agenda, awaited) = (self.master.agenda.borrow_mut(), self.master.awaited.borrow());
+        self.due.iter().for_each(|task| agenda.offer(task));
+        for task in self.changes.iter().filter_map(|(_, new)| new.as_ref()) {
+            if task.state != State::Running {
+                self.master.blamed.borrow_mut().remove(&task.id());
+            }
+            if task.state == State::Waiting && task.at_us == 0 {
+                agenda.offer(task);
+            } else if task.state.is_over() {
+                awaited.get(&task.id()).inspect(|awaited| awaited.notify_all());
+                self.master.timetable.borrow_mut().ended(task.id());
+            }
+        }
+        self.master.announce();
+    }
+}
+
+impl Store for Part<'_, '_> {
+    fn now_us(&self) -> i64 {
+        self.ledger.now_us
+    }
+
+    fn random(&mut self) -> i64 {
+        random::number()
+    }
+
+    fn get(&mut self, id: Id) -> Result<Option<Task>> {
+        self.ledger.read(id)
+    }
+
+    fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
+        let Some(id) = old.or(new).map(Task::id) else { return Ok(()) };
+        let (ledger, bytes) = (&mut *self.ledger, new.map_or(0, Task::bytes));
+        let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
+        // What has begun gets some more room than what is new.
+        if growth > GROWTH_BYTES_FREE || old.is_none() && new.is_some_and(|new| new.state == State::Outgoing) {
+            ledger.check_memory(growth, 150)?;
+        }
+        let (bucket, mut operation) = (ledger.bucket(id), Vec::with_capacity(bytes + 32));
+        let new = new.map(|new| Task { bucket, ..new.clone() });
+        let verb = if new.is_some() { Verb::Replace } else { Verb::Delete };
+        write_op_head(&mut operation, verb, FLAG_NO_RETURN, &ledger.table.layout.table, 1);
+        match &new {
+            Some(new) => new.write_tuple(&mut operation)?,
+            None => master::write_key(&mut operation, bucket, id),
+        }
+        (self.steps)(&operation, &mut Vec::new())?;
+        ledger.bytes = (ledger.bytes.0 + bytes, ledger.bytes.1 + growth);
+        if let Some(new) = new.as_ref().filter(|new| old.is_none_or(|old| old.state != new.state)) {
+            ledger.count(new.queue(), (new.state == State::Waiting).into(), (new.state == State::Running).into());
+        }
+        ledger.changes.push((old.cloned(), new));
+        Ok(())
+    }
+
+    fn admit(&mut self, task: &Task) -> Result<i64> {
+        let ledger = &self.ledger;
+        ledger.check_memory(task.bytes(), 100)?;
+        ledger.master.agenda.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
+    }
+}
+
+/// Jobs on their way through transactions.
+struct Work<T, F> {
+    master: &'static Master,
+    job: F,
+    left: RefCell<VecDeque<usize>>,
+    results: RefCell<Vec<Option<Result<T>>>>,
+    /// Whether a transaction is taking jobs.
+    is_open: Cell<bool>,
+    changed: Event,
+}
+
+/// Runs `job` for each number below `count`, and returns the results when all members in sync have what was written or read.
+/// A job that fails keeps those of its attempts that did not. Yields.
+///
+/// Errors: `Cancelled`, `Storage`.
+pub fn run<T: 'static>(
+    master: &'static Master,
+    count: usize,
+    job: impl Fn(&mut Batch<'_>, usize) -> Result<T> + 'static,
+) -> Result<Vec<Result<T>>> {
+    let (left, results) = (RefCell::new((0..count).collect()), RefCell::new((0..count).map(|_| None).collect()));
+    let work = Rc::new(Work { master, job, left, results, is_open: Cell::new(false), changed: Event::new()? });
+    let mut is_first = true;
+    while work.results.borrow().iter().any(Option::is_none) {
+        if work.is_open.get() || work.left.borrow().is_empty() {
+            work.changed.wait(Deadline::NEVER).or_error("a transaction of tasks")?;
+            continue;
+        }
+        if !std::mem::take(&mut is_first) {
+            fiber::sleep_zero();
+        }
+        let theirs = Rc::clone(&work);
+        work.is_open.set(true);
+        // A fiber of its own, as that of a handler may have to be cancelled.
+        fiber::spawn("pico_task_batch", move || theirs.transact())?;
+    }
+    Ok(work.results.take().into_iter().flatten().collect())
+}
+
+/// The same for one part.
+pub fn run_one<T: 'static>(
+    master: &'static Master,
+    job: impl Fn(&mut Part<'_, '_>) -> Result<T> + 'static,
+) -> Result<T> {
+    let results = run(master, 1, move |batch, _| batch.attempt(&job))?;
+    results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a job has no result")))
+}
+
+impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
+    fn transact(&self) {
+        supervisor::rest();
+        let (storage, mut done) = (self.master.storage, Vec::new());
+        storage.look_at_lease();
+        let tables = storage.served();
+        let kept = match Ledger::new(self.master) {
+            Ok(ledger) => {
+                let mut batch =
+                    Batch { rows: crud::batch::Batch::new(BoxStore::default(), &tables, &storage.guard), ledger };
+                done = self.take_jobs(&mut batch);
+                self.is_open.set(false);
+                self.changed.notify_all();
+                guard::contain(|| commit(batch))
+            }
+            Err(error) => {
+                done.extend(self.left.take().into_iter().map(|at| (at, Err(error.clone()))));
+                self.is_open.set(false);
+                Err(error)
+            }
+        };
+        storage.quiet.notify_all();
+        for (at, result) in done.into_iter().rev() {
+            match &kept {
+                Ok(true) => self.results.borrow_mut()[at] = Some(result),
+                Ok(false) => self.left.borrow_mut().push_front(at),
+                Err(error) => self.results.borrow_mut()[at] = Some(Err(error.clone())),
+            }
+        }
+        self.changed.notify_all();
+    }
+
+    fn take_jobs(&self, batch: &mut Batch<'_>) -> Vec<(usize, Result<T>)> {
+        let (mut done, until_ns) = (Vec::new(), clock::precise_ns() + SLICE_NS);
+        let next = || self.left.borrow_mut().pop_front();
+        while let Some(at) = next() {
+            let picked = batch.ledger.picked.len();
+            let result = guard::contain(|| (self.job)(batch, at));
+            if result.is_err() && !batch.ledger.has_waited {
+                batch.ledger.put_back(picked, RETRY_US);
+            }
+            done.push((at, result));
+            if batch.ledger.is_full() || clock::precise_ns() >= until_ns {
+                break;
+            }
+        }
+        done
+    }
+}
+
+/// False when nothing was kept, and the jobs are to be run again.
+fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
+    let master = ledger.master;
+    if ledger.has_waited {
+        rows.abandon();
+        ledger.blame();
+        ledger.put_back(0, 0);
+        return Ok(false);
+    }
+    ledger.changes.iter().for_each(|(old, new)| master.agenda.borrow_mut().change(old.as_ref(), new.as_ref()));
+    failpoint::reach("task.committing");
+    // Rows that were written are acknowledged behind all that were read.
+    let settle = || if ledger.changes.is_empty() && ledger.has_read { acks::settle() } else { Ok(()) };
+    let Err(error) = rows.commit().and_then(|()| settle()) else {
+        failpoint::reach("task.committed");
+        ledger.publish();
+        return Ok(true);
+    };
+    master.doubt();
+    if txn::has_yielded(&error) && !ledger.handled.is_empty() && !ledger.is_irrevocable {
+        ledger.blame();
+        return Ok(false);
+    }
+    Err(if ledger.is_irrevocable { begun(error) } else { error })
+}

@@ -1,0 +1,109 @@
+//! The fiber that starts a master's own work on tasks when it is due. Each piece runs on a fiber of its own, so that the
+//! next one is written while the last one waits for the replicas.
+
+use super::master::Master;
+use super::{courier, runner, timers, timetable};
+use crate::host::{Deadline, clock, fiber, guard};
+use crate::router;
+use model::{Code, Result};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use tasks::{Id, SECOND};
+
+const RUN_TASKS_MAX: usize = 128;
+/// The pause of a crew whose work could not be written.
+const PAUSE_S: f64 = 0.05;
+/// Nothing tells when the clock is set, so no wait for a time of day is longer.
+const WAIT_US_MAX: i64 = SECOND;
+
+/// The fibers of one kind of work.
+struct Crew {
+    master: &'static Master,
+    name: &'static str,
+    size: usize,
+    busy: Rc<Cell<usize>>,
+}
+
+impl Crew {
+    fn has_room(&self) -> bool {
+        self.busy.get() < self.size
+    }
+
+    /// Starts work that takes this many of its places.
+    fn start(&self, places: usize, work: impl FnOnce() -> Result<()> + 'static) {
+        let (master, name, busy) = (self.master, self.name, Rc::clone(&self.busy));
+        let spawned = fiber::spawn(name, move || {
+            match guard::contain(work) {
+                Err(error) if !matches!(error.code, Code::WrongBucket | Code::BucketLocked) => {
+                    log::warn!("tasks: {name} is held up: {error}");
+                    fiber::sleep(PAUSE_S);
+                }
+                _ => {}
+            }
+            busy.set(busy.get() - places);
+            master.due.wake();
+        });
+        match spawned {
+            Ok(_) => self.busy.set(self.busy.get() + places),
+            // What was taken from the agenda is lost.
+            Err(_) => self.master.doubt(),
+        }
+    }
+
+    /// Starts work on the rows that are due, if there are any and it has room; returns whether it did.
+    fn offer(&self, due: impl FnOnce() -> Vec<Id>, work: fn(&'static Master, Vec<Id>) -> Result<()>) -> bool {
+        let (master, ids) = (self.master, if self.has_room() { due() } else { Vec::new() });
+        (!ids.is_empty()).then(|| self.start(1, move || work(master, ids))).is_some()
+    }
+}
+
+pub fn run(master: &'static Master) {
+    let crew = |name, size| Crew { master, name, size, busy: Rc::default() };
+    let (runners, couriers) = (crew("pico_task_runner", 4), crew("pico_task_courier", 16));
+    let (timing, history, schedules) =
+        (crew("pico_task_timer", 2), crew("pico_task_history", 2), crew("pico_schedule", 2));
+    while !fiber::is_cancelled() {
+        if master.is_master() && !master.can_write() {
+            _ = router::get().map(|router| router.changed.wait(Deadline::NEVER));
+            continue;
+        }
+        let now_us = clock::wall_us();
+        let has_started = [
+            schedules.offer(|| master.timetable.borrow_mut().take_due(now_us), timetable::fire),
+            timing.offer(|| timers::due(master, now_us), |master, ids| timers::for_each(master, ids, timers::review)),
+            history
+                .offer(|| timers::surplus(master, now_us), |master, ids| timers::for_each(master, ids, timers::forget)),
+            couriers.offer(|| master.agenda.borrow_mut().errands.take(now_us, courier::ERRANDS_MAX), courier::run),
+            start_runner(&runners),
+        ];
+        if has_started.contains(&true) {
+            fiber::sleep_zero();
+            continue;
+        }
+        let next_us = {
+            let agenda = master.agenda.borrow();
+            let times = [
+                (&schedules, master.timetable.borrow().next_us()),
+                (&timing, agenda.timers.next_us()),
+                (&history, agenda.history.next_us().map(|_| i64::MAX)),
+                (&couriers, agenda.errands.next_us()),
+            ];
+            times.into_iter().filter_map(|(crew, at_us)| at_us.filter(|_| crew.has_room())).min()
+        };
+        let after = |at_us: i64| Deadline::after(Duration::from_micros((at_us - now_us).clamp(1, WAIT_US_MAX) as u64));
+        master.due.wait_until(next_us.map_or(Deadline::NEVER, after));
+    }
+}
+
+/// A task that may be what ends its processes runs alone, so that no other is taken for the cause.
+fn start_runner(runners: &Crew) -> bool {
+    let (master, state) = (runners.master, runners.master.node.state());
+    let offered = |suspects| master.agenda.borrow().offered(runner::takes(&state, suspects));
+    let (count, suspects, places) = match offered(true) {
+        0 => (offered(false).min(RUN_TASKS_MAX), false, 1),
+        _ => (1, true, runners.size),
+    };
+    let may_start = count > 0 && runners.busy.get() + places <= runners.size && master.node.is_online(&state);
+    may_start.then(|| runners.start(places, move || runner::run(master, count, suspects))).is_some()
+}

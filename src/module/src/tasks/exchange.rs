@@ -1,0 +1,149 @@
+//! Where workers wait for tasks. However many of them want the same, their instance keeps one call waiting at each master
+//! that had nothing. Its answer wakes one worker, and each worker that leaves wakes the next.
+
+use super::waiting::OFFER_DOOR;
+use crate::host::{Deadline, Event, Parked, fiber, random};
+use crate::node::TIMEOUT_DEFAULT;
+use crate::router::{self, Target, tasks::call_master, tasks::send_to};
+use crud::retry::{self, Failure, Next};
+use model::{Code, Error, ReplicasetName, Result, RoleId};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+use tasks::Task;
+use tasks::request::{Claim, Request, Want};
+use wire::message::{decode, encode};
+
+const EXCHANGES_MAX: usize = 512;
+/// How long a call waits at a master: it outlasts the last worker by this much at most.
+const WATCH_MS: u64 = 300_000;
+/// The longest pause before a master that has failed is asked again.
+const PAUSE_MS: u64 = 200;
+
+pub struct Exchange {
+    want: Want,
+    by: RoleId,
+    /// The replicasets that have nothing, until they say otherwise.
+    watched: RefCell<BTreeSet<ReplicasetName>>,
+    /// Whether one has said so.
+    has_offer: Cell<bool>,
+    changed: Event,
+}
+
+thread_local! {
+    static EXCHANGES: RefCell<BTreeMap<(Want, RoleId), Weak<Exchange>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Replicasets or roles may have changed: one worker of each kind looks.
+pub fn stir() {
+    EXCHANGES
+        .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_one()));
+}
+
+fn targets() -> Vec<Rc<Target>> {
+    let tier = super::master::table().ok().and_then(|table| table.tier.clone());
+    tier.map_or_else(Vec::new, |tier| tier.targets.clone())
+}
+
+impl Exchange {
+    /// Errors: `LimitExceeded`.
+    pub fn of(want: &Want, by: RoleId) -> Result<Rc<Exchange>> {
+        EXCHANGES.with_borrow_mut(|all| {
+            let key = (want.clone(), by);
+            if let Some(known) = all.get(&key).and_then(Weak::upgrade) {
+                return Ok(known);
+            }
+            all.retain(|_, exchange| exchange.strong_count() > 0);
+            if all.len() >= EXCHANGES_MAX && matches!(want, Want::Outside { .. }) {
+                return Err(Error::new(Code::LimitExceeded, format!("workers wait for {EXCHANGES_MAX} queues here")));
+            }
+            let (watched, has_offer) = Default::default();
+            let exchange = Rc::new(Exchange { want: want.clone(), by, watched, has_offer, changed: Event::new()? });
+            all.insert(key, Rc::downgrade(&exchange));
+            Ok(exchange)
+        })
+    }
+
+    /// Claims what is there now, from all masters. Errors: that of a master, when no other had anything.
+    pub fn claim_now(self: &Rc<Self>, claim: &Claim) -> Result<Vec<Task>> {
+        router::get()?.patiently(Deadline::after(TIMEOUT_DEFAULT), false, || self.gather(claim, false))
+    }
+
+    /// Waits for tasks until the deadline, and as long as the worker is there.
+    pub fn claim(self: &Rc<Self>, claim: &Claim, deadline: Deadline, is_there: impl Fn() -> bool) -> Result<Vec<Task>> {
+        let mut claimed = Ok(Vec::new());
+        while is_there() {
+            claimed = self.gather(claim, true).or_else(|failure| match retry::next(failure, false) {
+                Next::Fail(error) => Err(error),
+                Next::Wait { .. } => Ok(Vec::new()),
+            });
+            let is_open = |target: &Rc<Target>| !self.watched.borrow().contains(&target.replicaset);
+            // A master may have answered while this worker asked another.
+            let is_woken =
+                || targets().iter().any(is_open) || !is_there() || self.changed.wait(deadline) == Parked::Woken;
+            if !claimed.as_ref().is_ok_and(Vec::is_empty)
+                || deadline.has_passed()
+                || fiber::is_cancelled()
+                || !is_woken()
+            {
+                break;
+            }
+        }
+        self.changed.notify_one();
+        claimed
+    }
+
+    /// Waits until some master has something, and claims nothing; false when the worker is not there any more.
+    pub fn await_offer(self: &Rc<Self>, is_there: impl Fn() -> bool) -> bool {
+        while is_there() && !fiber::is_cancelled() {
+            if self.has_offer.take() {
+                return true;
+            }
+            targets().into_iter().for_each(|target| self.watch(target, false));
+            self.changed.wait(Deadline::NEVER);
+        }
+        false
+    }
+
+    /// Asks the masters in turn until the claim is full; with `watches`, not those that are known to have nothing.
+    fn gather(self: &Rc<Self>, claim: &Claim, watches: bool) -> Result<Vec<Task>, Failure> {
+        let (mut targets, mut claimed, mut failure) = (targets(), Vec::new(), None);
+        let first = (random::number() as usize).checked_rem(targets.len());
+        targets.rotate_left(first.unwrap_or(0));
+        for target in targets {
+            let count_max = claim.count_max - claimed.len();
+            if count_max == 0 || watches && self.watched.borrow().contains(&target.replicaset) {
+                continue;
+            }
+            let request = Request::Claim(Claim { count_max, ..claim.clone() });
+            let answer = send_to(&target, self.by, &request, Deadline::after(TIMEOUT_DEFAULT));
+            let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(Failure::NoAnswer));
+            if watches && !tasks.as_ref().is_ok_and(|tasks| tasks.len() == count_max) {
+                self.watch(target, tasks.is_err());
+            }
+            tasks.map_or_else(|its| failure = Some(its), |tasks| claimed.extend(tasks));
+        }
+        failure.filter(|_| claimed.is_empty()).map_or(Ok(claimed), Err)
+    }
+
+    fn watch(self: &Rc<Self>, target: Rc<Target>, has_failed: bool) {
+        let (exchange, replicaset) = (Rc::clone(self), target.replicaset.clone());
+        if self.watched.borrow().contains(&replicaset) {
+            return;
+        }
+        let watching = fiber::spawn("pico_task_watch", move || {
+            match (!has_failed).then(|| exchange.ask_for_offer(&target)).flatten() {
+                Some(has_offer) => exchange.has_offer.set(exchange.has_offer.get() || has_offer),
+                None => _ = router::get().map(|router| router.changed.wait(Deadline::after_ms(PAUSE_MS))),
+            }
+            exchange.watched.borrow_mut().remove(&target.replicaset);
+            exchange.changed.notify_one();
+        });
+        self.watched.borrow_mut().extend(watching.map(|_| replicaset));
+    }
+
+    fn ask_for_offer(&self, target: &Target) -> Option<bool> {
+        let args = encode(&(&self.want, self.by, WATCH_MS)).ok()?;
+        decode(&call_master(target, OFFER_DOOR, &args, Deadline::after_ms(WATCH_MS + 1_000)).ok()?).ok()
+    }
+}

@@ -1,0 +1,205 @@
+//! `picodata.task.*`, for those who submit tasks and for workers.
+
+use super::exchange::Exchange;
+use super::waiting::{END_DOOR, Slot};
+use crate::access;
+use crate::crud::atomic;
+use crate::host::{Call, Deadline, session};
+use crate::node::{self, TIMEOUT_DEFAULT};
+use crate::router::{self, tasks::call_master};
+use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
+use ::crud::retry::Failure;
+use catalog::programs::HandlerKind;
+use model::msgpack::{Reader, write_array_len};
+use model::options::{Options, items};
+use model::{Code, Error, Result, RoleId};
+use tasks::request::{Claim, Request, Want};
+use tasks::rules::{self, LEASE_MS_DEFAULT};
+use tasks::{DAY_S, DEFAULT_QUEUE, Id, Token, Worker, payload, shown};
+use wire::message::encode;
+
+const WAIT_MS_DEFAULT: u64 = 60_000;
+const STATEMENTS_MAX: usize = 100;
+
+/// The last argument, which also takes `timeout`.
+fn options<'a>(mut args: Args<'a>, known: &[&str], default_ms: u64) -> Result<(Options<'a>, Deadline)> {
+    let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
+    let timeout_ms = options.duration_ms("timeout", 0.0..=DAY_S)?.unwrap_or(default_ms);
+    args.end().map(|()| (options, Deadline::after_ms(timeout_ms)))
+}
+
+/// Returns the task's id, and the answer of its master.
+fn submitted(map: &[u8], by: RoleId, deadline: Deadline) -> Result<(Id, Vec<u8>)> {
+    let router = router::get()?;
+    let task = router.task_of(map, by).or_else(|error| match error.code {
+        // It may have come about a moment ago.
+        Code::NoSuchFunction | Code::NoSuchTable | Code::AccessDenied if node::get()?.catch_up(deadline).is_ok() => {
+            router.task_of(map, by)
+        }
+        _ => Err(error),
+    })?;
+    router.make_task_table(deadline)?;
+    Ok((task.id(), router.ask(by, &Request::Submit(Box::new(task)), deadline)?))
+}
+
+/// `submit(task[, {timeout=}])`; within a handler the task is a follow-up.
+pub fn submit(call: &mut Call<'_>) -> Result<()> {
+    let bytes = call.copy();
+    let mut args = Args::new(call.name(), &bytes)?;
+    let map = args.required("the task")?;
+    let (_, deadline) = options(args, &[], TIMEOUT_DEFAULT_MS)?;
+    if atomic::is_in_task() {
+        let task = router::get()?.task_of(map, session::user())?;
+        call.reply(&shown::brief(&task, true))?;
+        return atomic::follow_up(task);
+    }
+    call.reply(&submitted(map, access::role()?, deadline)?.1)
+}
+
+/// `run(task[, {timeout=}])`: submits and waits.
+pub fn run(call: &mut Call<'_>) -> Result<()> {
+    let bytes = call.copy();
+    let mut args = Args::new(call.name(), &bytes)?;
+    let map = args.required("the task")?;
+    let ((_, deadline), by, _slot) = (options(args, &[], WAIT_MS_DEFAULT)?, access::role()?, Slot::take()?);
+    let (id, _) = submitted(map, by, deadline)?;
+    let ended = await_end(id, by, deadline).map_err(|error| {
+        Error::new(Code::Unknown, error.message)
+            .with_hint(format!("task {id} is submitted: wait for it, or repeat the call if it has an idempotency key"))
+    })?;
+    call.reply(&ended)
+}
+
+/// `wait(id[, {timeout=}])`
+pub fn wait(call: &mut Call<'_>) -> Result<()> {
+    let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, Slot::take()?);
+    call.reply(&await_end(id, access::role()?, deadline)?)
+}
+
+fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let router = router::get()?;
+    let (table, bucket) = router.place_of_task(id)?;
+    let left_ms = || (deadline.left_s() * 1e3) as u64;
+    // The master answers at the deadline, and says what the task waits for.
+    let answered_by = Deadline::after_ms(left_ms() + 1_000);
+    router.patiently(deadline, false, || {
+        let target = router.target(table, bucket).map_err(Failure::NotSent)?;
+        call_master(&target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by)
+    })
+}
+
+fn id_of(call: &Call<'_>, default_ms: u64) -> Result<(Id, Deadline)> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let id = Id::parse(args.text("the id of a task")?)?;
+    Ok((id, options(args, &[], default_ms)?.1))
+}
+
+fn ask(call: &mut Call<'_>, request: &Request, deadline: Deadline) -> Result<()> {
+    call.reply(&router::get()?.ask(access::role()?, request, deadline)?)
+}
+
+/// `get(id[, {timeout=}])`
+pub fn get(call: &mut Call<'_>) -> Result<()> {
+    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Get(id), deadline))
+}
+
+/// `cancel(id[, {timeout=}])`
+pub fn cancel(call: &mut Call<'_>) -> Result<()> {
+    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Cancel(id), deadline))
+}
+
+/// `retry(id[, {timeout=}])`
+pub fn retry(call: &mut Call<'_>) -> Result<()> {
+    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Retry(id), deadline))
+}
+
+/// `claim([{queue=, max=, wait=, lease=, worker=}])`: an array of tasks, each with its token.
+pub fn claim(call: &mut Call<'_>) -> Result<()> {
+    let (node, bytes, by) = (node::get()?, call.copy(), access::role()?);
+    let mut args = Args::new(call.name(), &bytes)?;
+    let options = Options::read(args.optional()?, &[&["queue", "max", "wait", "lease", "worker"]])?;
+    args.end()?;
+    let name = options.name("worker")?.map_or_else(|| format!("a worker at {}", node.me.name), str::to_owned);
+    let claim = Claim {
+        want: Want::Outside { queue: options.name("queue")?.unwrap_or(DEFAULT_QUEUE).to_owned() },
+        worker: Worker { name, incarnation: None },
+        count_max: options.integer("max", 1..=256)?.unwrap_or(1),
+        lease_ms: options.duration_ms("lease", 0.001..=7.0 * DAY_S)?,
+    };
+    check_worker(&node.state(), by)?;
+    let exchange = Exchange::of(&claim.want, by)?;
+    let tasks = match options.duration_ms("wait", 0.0..=3_600.0)?.unwrap_or(0) {
+        0 => exchange.claim_now(&claim)?,
+        wait_ms => {
+            let (_slot, was_connected) = (Slot::take()?, session::is_connected());
+            exchange.claim(&claim, Deadline::after_ms(wait_ms), || session::is_connected() == was_connected)?
+        }
+    };
+    let mut out = Vec::new();
+    write_array_len(&mut out, tasks.len());
+    for task in &tasks {
+        out.extend(shown::order(task, task.token().map(|token| token.to_text(&node.me.cluster_id)).as_deref()));
+    }
+    call.reply(&out)
+}
+
+/// Errors: `AccessDenied` for a user who may do none of the tasks for outside workers, and would wait in vain.
+fn check_worker(state: &catalog::State, by: RoleId) -> Result<()> {
+    let handlers = state.programs.manifests().flat_map(|manifest| &manifest.tasks);
+    let outside = handlers.filter(|(_, handler)| handler.kind == HandlerKind::Outside);
+    let mut verdicts = outside.map(|(name, _)| state.judge_execute(by, name));
+    let first = verdicts.next().unwrap_or(Ok(()));
+    first.or_else(|denied| verdicts.find(Result::is_ok).unwrap_or(Err(denied)))
+}
+
+fn token_of(args: &mut Args<'_>) -> Result<Token> {
+    Token::parse(args.text("the token")?, &node::get()?.me.cluster_id)
+}
+
+/// `extend(token[, seconds])`
+pub fn extend(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let token = token_of(&mut args)?;
+    let lease_ms = match args.optional()?.map(|seconds| Reader::new(seconds).number()) {
+        None => LEASE_MS_DEFAULT,
+        Some(Ok(seconds)) if (0.001..=7.0 * DAY_S).contains(&seconds) => (seconds * 1e3) as u64,
+        Some(_) => return Err(Error::new(Code::Argument, "a lease is a number of seconds, up to 7 days")),
+    };
+    args.end()?;
+    ask(call, &Request::Extend { token, lease_ms }, Deadline::after(TIMEOUT_DEFAULT))
+}
+
+/// `finish(token[, result[, {sql = {text or {text, params}, ...}, timeout=}]])`
+pub fn finish(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let (token, result) = (token_of(&mut args)?, args.optional()?.unwrap_or(&[0xc0]));
+    let (options, deadline) = options(args, &["sql"], TIMEOUT_DEFAULT_MS)?;
+    payload::check("the result of the task", result)?;
+    payload::check("the statements", options.array("sql")?)?;
+    let (given, mut statements) = (items(options.array("sql")?)?, Vec::new());
+    if given.len() > STATEMENTS_MAX {
+        return Err(Error::new(Code::LimitExceeded, format!("a task ends with {STATEMENTS_MAX} statements at most")));
+    }
+    write_array_len(&mut statements, given.len());
+    for statement in given {
+        if Reader::new(statement).str().is_ok() {
+            write_array_len(&mut statements, 1);
+        }
+        statements.extend_from_slice(statement);
+    }
+    let request = Request::Finish { token, result: result.to_vec().into(), statements: statements.into() };
+    ask(call, &request, deadline)
+}
+
+/// `fail(token, reason[, {retry_after=, give_up=, timeout=}])`
+pub fn fail(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let (token, reason) = (token_of(&mut args)?, args.text("the reason")?);
+    let (options, deadline) = options(args, &["retry_after", "give_up"], TIMEOUT_DEFAULT_MS)?;
+    let failure = rules::Failure {
+        message: rules::shortened(reason),
+        retry_after_ms: options.duration_ms("retry_after", 0.0..=365.0 * DAY_S)?,
+        is_final: options.flag("give_up")?.unwrap_or(false),
+    };
+    ask(call, &Request::Fail { token, failure }, deadline)
+}

@@ -1,0 +1,80 @@
+//! A handler within a job: its effects, its follow-ups and `done` are kept together, or its failure is.
+
+use super::batch::{Batch, Part};
+use crate::crud::atomic;
+use crate::host::script::Raised;
+use crate::host::supervisor;
+use crate::query::handlers;
+use crate::replication::acks;
+use crate::storage::procedure::begun;
+use model::options::items;
+use model::{Result, RoleId};
+use tasks::Task;
+use tasks::rules::{self, Failure};
+
+pub fn failure(raised: Raised) -> Failure {
+    Failure { retry_after_ms: raised.retry_after_ms, is_final: raised.gives_up, ..raised.error.into() }
+}
+
+/// The end of an attempt.
+pub struct Ending<'a> {
+    /// The row as it is stored, and as the handler sees it.
+    pub stored: &'a Task,
+    pub attempt: Task,
+    /// A MessagePack array of statements that run before the handler, and whose they are.
+    pub statements: Option<(&'a [u8], RoleId)>,
+    /// Whether the handler must not begin a second time.
+    pub is_irrevocable: bool,
+}
+
+impl Ending<'_> {
+    /// Runs the handler, which returns the task's result; returns the task as it is then, done or failed.
+    ///
+    /// Errors: those of the statements, and what keeps the row from being written. Nothing is changed then.
+    pub fn run(self, batch: &mut Batch<'_>, handler: impl FnOnce(&Task) -> Result<Vec<u8>, Raised>) -> Result<Task> {
+        acks::check_in_sync()?;
+        let (id, blamed, mut raised) = (self.attempt.id(), &batch.ledger.master.blamed, None);
+        let ended = if blamed.borrow().contains(&id) {
+            Err(raised.insert(Raised::from(atomic::not_in_task("the handler waited"))).error.clone())
+        } else {
+            batch.attempt(|part| {
+                self.run_statements(part)?;
+                self.handle(part, handler).map_err(|failure| raised.insert(failure).error.clone())
+            })
+        };
+        let ended = match raised.filter(|_| !batch.ledger.has_waited) {
+            Some(raised) => batch.attempt(|part| rules::fail(part, self.stored, self.attempt, &failure(raised))),
+            None => ended,
+        };
+        ended.map_err(|error| if self.is_irrevocable { begun(error) } else { error })
+    }
+
+    fn within<T>(&self, part: &mut Part<'_, '_>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
+        let bucket = self.attempt.table.as_ref().map(|_| part.ledger.bucket(self.attempt.id()));
+        atomic::handle(part.steps, bucket, body)
+    }
+
+    fn run_statements(&self, part: &mut Part<'_, '_>) -> Result<()> {
+        let Some((statements, by)) = self.statements else { return Ok(()) };
+        let run = |args| self.within(part, || handlers::statement(args, by))?.0.map(drop);
+        items(statements)?.into_iter().try_for_each(run)
+    }
+
+    fn handle(
+        &self,
+        part: &mut Part<'_, '_>,
+        handler: impl FnOnce(&Task) -> Result<Vec<u8>, Raised>,
+    ) -> Result<Task, Raised> {
+        let id = self.attempt.id();
+        part.ledger.handled.push(id);
+        part.ledger.is_irrevocable = self.is_irrevocable;
+        let Some(handled) = supervisor::without_waiting(|| self.within(part, || handler(&self.attempt))) else {
+            part.ledger.has_waited = true;
+            return Err(atomic::not_in_task("the handler waited").into());
+        };
+        let (result, follow_ups) = handled?;
+        let done = rules::complete(part, self.stored, self.attempt.clone(), result?)?;
+        follow_ups.iter().try_for_each(|task| rules::follow_up(part, id, task))?;
+        Ok(done)
+    }
+}

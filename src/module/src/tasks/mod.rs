@@ -1,0 +1,57 @@
+//! Tasks, with box, fibers and connections; the crate `tasks` has their rules.
+//!
+//! | where | | |
+//! |---|---|---|
+//! | any instance | `functions`, `admin` | `picodata.task.*`, `picodata.schedule.*` |
+//! | | `exchange`, `compute` | workers wait here for the masters; the `compute` of roles is such a worker |
+//! | a master | `master`, `loader` | what it keeps in memory, and how that is read from the rows |
+//! | | `batch` | many jobs in one transaction |
+//! | | `requests`, `waiting` | what other instances ask for, and wait for |
+//! | | `dispatcher` | what is due: `runner`, `timers`, `courier`, `timetable` |
+//! | | `handler` | a handler within a job |
+
+pub mod admin;
+mod batch;
+mod compute;
+mod courier;
+mod dispatcher;
+mod exchange;
+pub mod functions;
+mod handler;
+mod loader;
+mod master;
+pub mod requests;
+mod runner;
+mod timers;
+mod timetable;
+pub mod waiting;
+
+use crate::host::{Deadline, fiber};
+use crate::node::Node;
+use crate::roles;
+use crate::storage;
+use model::Result;
+use tasks::Worker;
+
+pub fn start(node: &'static Node) -> Result<()> {
+    let master = master::open(node)?;
+    let pool = compute::start(node)?;
+    for event in [&storage::get()?.reassigned, roles::changed()?] {
+        // None of this yields, so no event is missed.
+        fiber::spawn("pico_task_news", move || {
+            while !fiber::is_cancelled() {
+                master.survey();
+                exchange::stir();
+                pool.changed.notify_all();
+                event.wait(Deadline::NEVER);
+            }
+        })?;
+    }
+    fiber::spawn("pico_task_loader", move || loader::run(master))?;
+    fiber::spawn("pico_tasks", move || dispatcher::run(master)).map(drop)
+}
+
+/// This process as a worker.
+fn as_worker(node: &Node) -> Worker {
+    Worker { name: node.me.name.to_string(), incarnation: Some(node.facts.incarnation.get()) }
+}

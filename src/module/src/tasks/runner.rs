@@ -1,0 +1,66 @@
+//! Runs the tasks that are one transaction at the master.
+//!
+//! Most need no claim: if the master dies, neither effects nor `done` are there. A task is claimed first, as by any
+//! worker, if it runs at most once, if its handler is a procedure, which has to be prepared, or if it may be what ended
+//! the previous master: the claim is the trace by which it is found.
+
+use super::batch::{self, Batch};
+use super::handler::Ending;
+use super::master::Master;
+use crate::host::{Deadline, failpoint};
+use crate::roles::{self, Loaded};
+use crate::router::{self, submission::is_procedure};
+use catalog::State;
+use catalog::programs::HandlerKind;
+use model::Result;
+use std::rc::Rc;
+use tasks::agenda::Lane;
+use tasks::request::Request;
+use tasks::{Token, rules};
+
+const LEASE_MS: u64 = 30_000;
+const SEND_MS: u64 = 10_000;
+
+/// The version of a role that runs this handler as one transaction here.
+pub fn role_of(handler: &str) -> Option<Rc<Loaded>> {
+    let kind = |loaded: &Loaded| loaded.manifest().tasks.get(handler).map(|handler| handler.kind);
+    roles::serving(handler)
+        .filter(|loaded| kind(loaded) == Some(HandlerKind::Transaction) && !roles::memory::is_short())
+}
+
+/// The lanes that this master can run, of suspects or of the others.
+pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
+    move |_, lane| {
+        lane.has_suspects == suspects && (role_of(&lane.handler).is_some() || is_procedure(state, &lane.handler))
+    }
+}
+
+/// Runs up to this many tasks. Errors: the first that kept one from being written.
+pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> {
+    let results = batch::run(master, count, move |batch, _| run_next(batch, suspects))?;
+    let claimed: Vec<Token> = results.iter().flatten().flatten().copied().collect();
+    if !claimed.is_empty() {
+        failpoint::reach("task.claimed");
+        let ask = |requests| router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS));
+        let answers = ask(claimed.iter().copied().map(Request::Run).collect())?;
+        let failed = claimed.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
+        ask(failed.map(|(token, _)| Request::Release(token)).collect())?;
+    }
+    results.into_iter().find_map(Result::err).map_or(Ok(()), Err)
+}
+
+/// Returns the token of a task that is claimed and not run yet.
+fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<Token>> {
+    let (master, state) = (batch.ledger.master, batch.ledger.state.clone());
+    let Some(task) = batch.pick(takes(&state, suspects))? else { return Ok(None) };
+    let is_doubtful = task.strikes > 0 || master.agenda.borrow().is_inherited(&task);
+    if let Some(loaded) = role_of(&task.name).filter(|_| !is_doubtful && !task.at_most_once) {
+        let ending =
+            Ending { stored: &task, attempt: rules::unclaimed(&task), statements: None, is_irrevocable: false };
+        return ending.run(batch, |task| loaded.handle(task, None)).map(|_| None);
+    }
+    batch.attempt(|part| {
+        let started = rules::start(part, &task, &super::as_worker(master.node), Some(LEASE_MS))?;
+        Ok(if is_doubtful { rules::inherit(part, &started)? } else { started }.token())
+    })
+}

@@ -1,0 +1,68 @@
+//! What time does to rows: tasks become due, expire, run out of time, and are forgotten.
+
+use super::batch::{self, Part, RETRY_US};
+use super::master::{self, Master};
+use crate::host::clock;
+use catalog::Setting;
+use model::Result;
+use std::rc::Rc;
+use tasks::rules::{self, Interruption, Store};
+use tasks::{Id, SECOND, State};
+
+const HISTORY_US: i64 = 3_600 * SECOND;
+const ROWS_MAX: usize = 512;
+
+/// The tasks whose time has come.
+pub fn due(master: &Master, now_us: i64) -> Vec<Id> {
+    master.agenda.borrow_mut().timers.take(now_us, ROWS_MAX)
+}
+
+/// The history that is too old or too much. It gives way before new tasks are refused.
+pub fn surplus(master: &Master, now_us: i64) -> Vec<Id> {
+    let (state, mut agenda) = (master.node.state(), master.agenda.borrow_mut());
+    let is_too_much = agenda.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
+    let is_too_large = agenda.bytes() > master.bytes_max(&state) / 4 * 3;
+    // Whoever waits for a task gets a moment to read its end.
+    agenda.history.take(now_us - if is_too_much || is_too_large { SECOND } else { HISTORY_US }, ROWS_MAX)
+}
+
+/// Runs a job for each row; those for which it fails are reviewed soon. Errors: the first of these.
+pub fn for_each(master: &'static Master, ids: Vec<Id>, job: fn(&mut Part<'_, '_>, Id) -> Result<()>) -> Result<()> {
+    let ids: Rc<[Id]> = ids.into();
+    let theirs = Rc::clone(&ids);
+    let results = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| job(part, theirs[at])))?;
+    let (mut agenda, mut outcome) = (master.agenda.borrow_mut(), Ok(()));
+    for (id, result) in ids.iter().zip(results) {
+        if result.is_err() && agenda.owns(*id) {
+            agenda.timers.set(clock::wall_us() + RETRY_US, *id);
+            outcome = outcome.and(result);
+        }
+    }
+    outcome
+}
+
+pub fn review(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
+    let Some(task) = part.get(id)? else { return Ok(()) };
+    let (master, before) = (part.ledger.master, task.state);
+    if before == State::Running && task.holder().is_some_and(|worker| master::is_gone(&part.ledger.state, &worker)) {
+        return rules::interrupt(part, &task, Interruption::WorkerGone).map(drop);
+    }
+    if before == State::Cursor && !super::timetable::is_in_use(&part.ledger.state, &task) {
+        return part.write(Some(&task), None);
+    }
+    if let Some(task) = rules::age(part, task)?.filter(|task| task.state == before) {
+        let is_due = task.state == State::Waiting && task.at_us <= part.now_us();
+        master.agenda.borrow_mut().remind(&task, is_due);
+        part.ledger.due.extend(is_due.then_some(task));
+    }
+    Ok(())
+}
+
+pub fn forget(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
+    match part.get(id)? {
+        Some(task) if task.state.is_over() && task.kept_until_us().is_none() && task.link().is_none() => {
+            part.write(Some(&task), None)
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,86 @@
+//! Calls that wait at a master: for the end of a task, and for tasks to be on offer.
+
+use super::master::{self, Master};
+use super::requests;
+use crate::host::{Call, Deadline, Event, Parked};
+use crate::replication::acks;
+use model::{Code, Error, Result, RoleId};
+use std::cell::Cell;
+use std::rc::Rc;
+use tasks::request::Want;
+use tasks::{Id, State, rules};
+use wire::message::{decode, encode};
+
+pub const END_DOOR: &str = "picodata.peer.task_end";
+pub const OFFER_DOOR: &str = "picodata.peer.task_offer";
+
+/// Each call that waits takes one of Tarantool's 16,384 places for requests, which instances need too.
+const WAITING_MAX: usize = 12_000;
+
+thread_local! {
+    static WAITING: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The right to keep a call waiting, until it is dropped.
+pub struct Slot(());
+
+impl Slot {
+    /// Errors: `LimitExceeded`.
+    pub fn take() -> Result<Slot> {
+        if WAITING.get() >= WAITING_MAX {
+            let error = Error::new(Code::LimitExceeded, format!("{WAITING_MAX} calls wait for tasks on an instance"));
+            return Err(error.with_hint("spread workers over instances, or claim several tasks in one call"));
+        }
+        WAITING.set(WAITING.get() + 1);
+        Ok(Slot(()))
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        WAITING.set(WAITING.get() - 1);
+    }
+}
+
+/// `picodata.peer.task_end(id, user, milliseconds)`: the task when it is over. Errors: `Timeout`.
+pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
+    let (id, by, wait_ms): (Id, RoleId, u64) = decode(call.args())?;
+    let (master, _slot) = (master::get()?, Slot::take()?);
+    let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));
+    let answer = await_end(master, &ended, (id, by), Deadline::after_ms(wait_ms));
+    if Rc::strong_count(&ended) == 2 {
+        master.awaited.borrow_mut().remove(&id);
+    }
+    call.reply(&answer?)
+}
+
+fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
+    loop {
+        master.storage.look_at_lease();
+        let task = rules::found(id, master.read(&*master::table()?, id)?)?;
+        if task.state.is_over() {
+            acks::settle().map_err(|error| Error { code: Code::NotReady, ..error })?;
+            return Ok(requests::describe(master, &task, by));
+        }
+        if deadline.has_passed() || ended.wait(deadline) == Parked::Cancelled {
+            let doing = match task.state {
+                State::Running => "still runs".into(),
+                _ => format!("still waits for {}", requests::waits_for(master, &master.node.state(), &task)),
+            };
+            return Err(Error::new(Code::Timeout, format!("task {id} {doing}")));
+        }
+    }
+}
+
+/// `picodata.peer.task_offer(want, user, milliseconds)`: true as soon as a claim may find something, false after that time.
+pub fn serve_offer(call: &mut Call<'_>) -> Result<()> {
+    let (want, by, wait_ms): (Want, RoleId, u64) = decode(call.args())?;
+    let (master, _slot) = (master::get()?, Slot::take()?);
+    let outcome = || match master.is_master() {
+        true => {
+            (master.agenda.borrow().offered(requests::takes(&master.node.state(), &want, by)) > 0).then_some(Ok(true))
+        }
+        false => Some(Err(Error::new(Code::NoMaster, "this instance is not the master of its replicaset"))),
+    };
+    call.reply(&encode(&master.offered.wait_until(Deadline::after_ms(wait_ms), "", outcome).unwrap_or(Ok(false))?)?)
+}

@@ -1,0 +1,136 @@
+//! `INSERT INTO _pico_task`: each row becomes the options of `picodata.task.submit`.
+
+use crate::cluster::Schema;
+use crate::front::execute::{Answer, Execution, RowSet};
+use crate::front::names::Names;
+use crate::front::queries::ResultColumn;
+use crate::front::statement::{Insert, OnConflict, Statement};
+use crate::syntax::fold;
+use model::ColumnType::{self, BigInt, Double, Json, Text, TimestampTz};
+use model::msgpack::{write_array_len, write_map_len, write_str};
+use model::table::TASKS;
+use model::{Code, Column, Distribution, Engine, Error, Result, Table, TableState, Value, text};
+use sqlparser::ast::{Expr, SelectItem};
+use std::sync::Arc;
+
+/// What can be given. All but `on_table` have the names of their options.
+const COLUMNS: [(&str, ColumnType); 14] = [
+    ("task", Text),
+    ("on_table", Text),
+    ("key", Json),
+    ("args", Json),
+    ("idempotency_key", Text),
+    ("queue", Text),
+    ("semantics", Text),
+    ("priority", BigInt),
+    ("attempts", BigInt),
+    ("run_at", TimestampTz),
+    ("delay", Double),
+    ("timeout", Double),
+    ("expires", Double),
+    ("remember", Double),
+];
+/// Tasks of one statement or transaction, which one master writes without a pause.
+const TASKS_MAX: usize = 1_000;
+
+/// The statement, if it submits tasks.
+pub(super) fn submission<'s>(statement: &'s Statement, schema: &dyn Schema) -> Option<&'s Insert> {
+    let Statement::Insert(insert) = statement else { return None };
+    submits(insert, schema).then_some(insert)
+}
+
+pub(super) fn submits(insert: &Insert, schema: &dyn Schema) -> bool {
+    insert.table.text == TASKS && schema.table(TASKS).is_none()
+}
+
+impl Execution<'_> {
+    /// Appends the MessagePack options of each task; returns how many they are.
+    ///
+    /// Errors: those of INSERT; `Unsupported`; `LimitExceeded`.
+    pub(super) async fn tasks_of(
+        &self,
+        statement: &Statement,
+        insert: &Insert,
+        tasks: &mut Vec<Vec<u8>>,
+    ) -> Result<usize> {
+        check_clauses(insert)?;
+        let (schema, changer) = (self.cluster.schema(), self.changer(statement));
+        let inserted =
+            changer.inserted_into(Arc::new(shape()), insert, &Names { schema: &*schema, text: self.text })?;
+        let rows = changer.given(insert, inserted.columns.len(), inserted.rows).await?;
+        let count = rows.len();
+        if tasks.len() + count > TASKS_MAX {
+            let message = format!("a statement or transaction submits {TASKS_MAX} tasks at most");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("submit them in parts"));
+        }
+        for row in rows {
+            tasks.push(options(&inserted.columns, row)?);
+        }
+        Ok(count)
+    }
+}
+
+fn check_clauses(insert: &Insert) -> Result<()> {
+    let returns_id = match insert.returning.as_deref() {
+        Some([SelectItem::UnnamedExpr(Expr::Identifier(name))]) => fold(name).text == "id",
+        returning => returning.is_none(),
+    };
+    if returns_id && insert.columns.is_some() && insert.on_conflict == OnConflict::Fail {
+        return Ok(());
+    }
+    let message = format!("INSERT INTO {TASKS} names its columns, has no ON CONFLICT, and can return only id");
+    Err(Error::new(Code::Unsupported, message).with_hint("the column idempotency_key keeps a task from doubling"))
+}
+
+/// The columns as a table, for reading the statement.
+fn shape() -> Table {
+    Table {
+        id: 0,
+        name: TASKS.into(),
+        version: 0,
+        engine: Engine::Memtx,
+        distribution: Distribution::Global,
+        columns: COLUMNS.iter().map(|(name, ty)| Column::new(*name, *ty, true)).collect(),
+        primary_key: Vec::new(),
+        indexes: Vec::new(),
+        state: TableState::Operable,
+        checks: Vec::new(),
+        durability: Default::default(),
+        rewrites: Default::default(),
+    }
+}
+
+fn options(columns: &[usize], row: Vec<Option<Value>>) -> Result<Vec<u8>> {
+    let mut out = Vec::new();
+    write_map_len(&mut out, row.len());
+    for ((name, ty), value) in columns.iter().map(|at| COLUMNS[*at]).zip(row) {
+        write_str(&mut out, if name == "on_table" { "table" } else { name });
+        let written = match (ty, value.unwrap_or(Value::Null)) {
+            (Json, Value::Text(json)) => crud::json::pack(&json, &mut out),
+            (Json, value) => {
+                value.write_shown(&mut out);
+                Ok(())
+            }
+            (ty, value) => text::assigned(value, ty).map(|value| value.write_shown(&mut out)),
+        };
+        written.map_err(|error| error.about(format_args!("column \"{name}\"")))?;
+    }
+    Ok(out)
+}
+
+/// The result of the statement that submitted the tasks with these ids.
+pub(super) fn answer(insert: &Insert, ids: &[String]) -> Answer {
+    if insert.returning.is_none() {
+        return Answer::Count(ids.len() as u64);
+    }
+    let mut rows = Vec::new();
+    for id in ids {
+        write_array_len(&mut rows, 1);
+        write_str(&mut rows, id);
+    }
+    Answer::Rows(RowSet {
+        columns: vec![ResultColumn { name: "id".into(), ty: "text".into() }],
+        rows,
+        count: ids.len(),
+    })
+}

@@ -1,0 +1,405 @@
+//! What a master keeps in memory about its tasks: which comes next, when to look at which, and how many there are.
+//!
+//! The rows are the truth. Whatever is taken from here is a hint, which is compared with its row before anything is
+//! done; so a hint too many does no harm, and in doubt the agenda is dropped and read again.
+//!
+//! ```text
+//! load     rows that were there, bucket by bucket, while others are written
+//! change   a row is written: counts and timers follow at once
+//! offer    all members in sync have it: only now can it be picked
+//! pick     the next task of the queue whose turn it is
+//! ```
+
+use crate::{Id, QUEUES_MAX, Queue, SECOND, State, Task, Worker};
+use model::{BucketId, Code, Error, Result};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+
+/// What one task of a queue with weight 1 costs it in its turn.
+const STRIDE: u64 = 1 << 20;
+
+/// A task that could begin when it was offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Offer {
+    /// The priority in the highest byte, then when it was due; the lowest goes first.
+    rank: u64,
+    pub id: Id,
+}
+
+impl Offer {
+    fn of(task: &Task) -> Offer {
+        let urgency = u64::from(i8::MAX.abs_diff(task.priority));
+        Offer { rank: urgency << 56 | task.at_us.max(task.created_us) as u64, id: task.id() }
+    }
+
+    /// Whether the row still is what was offered.
+    pub fn holds_for(self, task: &Task) -> bool {
+        task.state == State::Waiting && self == Offer::of(task)
+    }
+}
+
+/// The offers for one handler in one queue. A task whose handler is nowhere yet holds up no others.
+#[derive(Debug)]
+pub struct Lane {
+    pub handler: String,
+    pub has_suspects: bool,
+    offers: BinaryHeap<Reverse<Offer>>,
+}
+
+/// A sum that can lose the share of some buckets.
+#[derive(Debug, Default)]
+struct Tally {
+    total: usize,
+    by_bucket: BTreeMap<BucketId, usize>,
+}
+
+impl Tally {
+    fn add(&mut self, bucket: BucketId, amount: isize) {
+        let share = self.by_bucket.entry(bucket).or_default();
+        *share = share.saturating_add_signed(amount);
+        self.total = self.total.saturating_add_signed(amount);
+    }
+
+    fn retain(&mut self, stays: impl Fn(BucketId) -> bool) {
+        self.by_bucket.retain(|bucket, _| stays(*bucket));
+        self.total = self.by_bucket.values().sum();
+    }
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    settings: Queue,
+    lanes: Vec<Lane>,
+    waiting: Tally,
+    running: BTreeMap<Id, Option<Worker>>,
+    /// Of an ordered queue: all tasks that are not over, by home, arrival and number.
+    order: BTreeSet<(i64, i64, i64)>,
+    /// The queue with the lowest goes next.
+    pass: u64,
+}
+
+impl Backlog {
+    fn first_of(&self, home: i64) -> Option<Id> {
+        let (of, _, number) = *self.order.range((home, i64::MIN, i64::MIN)..).next()?;
+        (of == home).then_some(Id { home, number })
+    }
+}
+
+/// Ids by the time at which to look at their rows.
+#[derive(Debug, Default)]
+pub struct Timers(BTreeSet<(i64, Id)>);
+
+impl Timers {
+    pub fn set(&mut self, at_us: i64, id: Id) {
+        self.0.insert((at_us, id));
+    }
+
+    pub fn next_us(&self) -> Option<i64> {
+        self.0.first().map(|(at_us, _)| *at_us)
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Takes up to `count_max` that are due.
+    pub fn take(&mut self, now_us: i64, count_max: usize) -> Vec<Id> {
+        self.0.extract_if(..=(now_us, Id::MAX), |_| true).take(count_max).map(|(_, id)| id).collect()
+    }
+
+    fn note(&mut self, at_us: Option<i64>, id: Id, is_there: bool) {
+        match at_us {
+            Some(at_us) if is_there => self.set(at_us, id),
+            Some(at_us) => _ = self.0.remove(&(at_us, id)),
+            None => {}
+        }
+    }
+}
+
+/// What keeps a task from beginning, though it is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Paused,
+    /// As many tasks run as the queue allows.
+    Limit,
+    /// An earlier task of its key; it is offered again when it is the first.
+    Earlier(Id),
+}
+
+#[derive(Debug, Default)]
+pub struct Agenda {
+    bucket_count: u32,
+    /// The buckets that this master writes, each with the id up to which its rows were read.
+    read: BTreeMap<BucketId, Id>,
+    unread: BTreeSet<BucketId>,
+    settings: BTreeMap<String, Queue>,
+    queues: BTreeMap<String, Backlog>,
+    /// The pass of the last pick: a queue that was idle has saved up nothing.
+    pass: u64,
+    bytes: Tally,
+    arrived_us: i64,
+    /// The latest arrival among the rows that were read.
+    inherited_us: i64,
+    /// Tasks whose tokens were given out by another master.
+    inherited_tokens: BTreeSet<Id>,
+    /// Tasks that become due, expire, run out of time, or are forgotten.
+    pub timers: Timers,
+    /// Follow-ups about which another bucket is to be asked.
+    pub errands: Timers,
+    /// Follow-ups whose outgoing rows are known to be gone.
+    pub confirmed: BTreeSet<Id>,
+    /// Tasks that nothing keeps, by their ends.
+    pub history: Timers,
+    pub cursors: BTreeSet<Id>,
+}
+
+impl Agenda {
+    pub fn new(bucket_count: u32) -> Self {
+        Self { bucket_count, ..Self::default() }
+    }
+
+    /// Takes over the settings of queues. When another set of them is ordered, everything has to be read again.
+    pub fn configure(&mut self, settings: &BTreeMap<String, Queue>) {
+        let ordered = |all: &BTreeMap<String, Queue>| -> Vec<String> {
+            all.iter().filter(|(_, queue)| queue.ordered).map(|(name, _)| name.clone()).collect()
+        };
+        if ordered(settings) != ordered(&self.settings) {
+            *self = Self::new(self.bucket_count);
+        }
+        self.settings.clone_from(settings);
+        for (name, backlog) in &mut self.queues {
+            backlog.settings = settings.get(name).copied().unwrap_or_default();
+        }
+    }
+
+    /// Forgets the buckets that this master does not write any more, and notes those that are new. Returns whether there
+    /// were any of either.
+    pub fn own(&mut self, owns: impl Fn(BucketId) -> bool) -> bool {
+        let owned = || (1..=self.bucket_count).filter(|bucket| owns(*bucket));
+        if self.read.keys().copied().eq(owned()) {
+            return false;
+        }
+        let new: Vec<BucketId> = owned().filter(|bucket| !self.read.contains_key(bucket)).collect();
+        if self.read.keys().any(|bucket| !owns(*bucket)) {
+            self.retain(&owns);
+        }
+        self.read.extend(new.iter().map(|bucket| (*bucket, Id::MIN)));
+        self.unread.extend(new);
+        true
+    }
+
+    fn retain(&mut self, owns: &impl Fn(BucketId) -> bool) {
+        let bucket_count = self.bucket_count;
+        let stays = |id: &Id| owns(id.bucket(bucket_count));
+        self.read.retain(|bucket, _| owns(*bucket));
+        self.unread.retain(|bucket| owns(*bucket));
+        self.bytes.retain(owns);
+        self.cursors.retain(stays);
+        self.confirmed.retain(stays);
+        self.inherited_tokens.retain(stays);
+        for timers in [&mut self.timers, &mut self.errands, &mut self.history] {
+            timers.0.retain(|(_, id)| stays(id));
+        }
+        for backlog in self.queues.values_mut() {
+            backlog.waiting.retain(owns);
+            backlog.running.retain(|id, _| stays(id));
+            backlog.order.retain(|&(home, _, number)| stays(&Id { home, number }));
+            backlog.lanes.iter_mut().for_each(|lane| lane.offers.retain(|offer| stays(&offer.0.id)));
+        }
+    }
+
+    pub fn owns(&self, id: Id) -> bool {
+        self.read.contains_key(&id.bucket(self.bucket_count))
+    }
+
+    /// Where reading goes on: a bucket, and the id behind which.
+    pub fn next_unread(&self) -> Option<(BucketId, Id)> {
+        self.unread.first().and_then(|bucket| Some((*bucket, *self.read.get(bucket)?)))
+    }
+
+    /// Takes the next row of the bucket that is being read; None at its end.
+    pub fn load(&mut self, bucket: BucketId, row: Option<&Task>) {
+        self.read.insert(bucket, row.map_or(Id::MAX, Task::id));
+        let Some(task) = row else {
+            self.unread.remove(&bucket);
+            return;
+        };
+        self.inherited_us = self.inherited_us.max(task.created_us);
+        self.note(task, true);
+        if task.nonce.is_some() && task.state != State::Done {
+            self.inherited_tokens.insert(task.id());
+        }
+    }
+
+    /// Whether the row was read; if not, `load` will find it as it is then.
+    fn knows(&self, id: Id) -> bool {
+        self.read.get(&id.bucket(self.bucket_count)).is_some_and(|read| id <= *read)
+    }
+
+    /// A row was written; None stands for no row.
+    pub fn change(&mut self, old: Option<&Task>, new: Option<&Task>) {
+        let Some(task) = old.or(new).filter(|task| self.knows(task.id())) else { return };
+        old.inspect(|old| self.note(old, false));
+        new.inspect(|new| self.note(new, true));
+        if new.is_none_or(|new| new.nonce != task.nonce || new.state == State::Done) {
+            self.inherited_tokens.remove(&task.id());
+        }
+        let ends = !task.state.is_over() && new.is_some_and(|new| new.state.is_over());
+        if ends && let Some(backlog) = self.queues.get_mut(task.queue()) {
+            self.timers.0.extend(backlog.first_of(task.home).map(|next| (0, next)));
+            if backlog.waiting.total == 0 {
+                backlog.lanes.clear();
+            }
+        }
+    }
+
+    /// Counts a version of a row in, or out.
+    fn note(&mut self, task: &Task, is_there: bool) {
+        let (id, sign) = (task.id(), if is_there { 1 } else { -1 });
+        let bucket = id.bucket(self.bucket_count);
+        self.bytes.add(bucket, sign * task.bytes() as isize);
+        self.note_times(task, is_there);
+        if !matches!(task.state, State::Waiting | State::Running) {
+            return;
+        }
+        let Some(backlog) = self.backlog(task.queue()) else { return };
+        match task.state {
+            State::Waiting => backlog.waiting.add(bucket, sign),
+            _ if is_there => _ = backlog.running.insert(id, task.holder()),
+            _ => _ = backlog.running.remove(&id),
+        }
+        if backlog.settings.ordered {
+            let place = (task.home, task.created_us, task.number);
+            _ = if is_there { backlog.order.insert(place) } else { backlog.order.remove(&place) };
+        }
+    }
+
+    fn note_times(&mut self, task: &Task, is_there: bool) {
+        let id = task.id();
+        match task.state {
+            State::Waiting => {
+                self.timers.note((task.at_us > 0).then_some(task.at_us), id, is_there);
+                self.timers.note(task.expiry_us(), id, is_there);
+            }
+            State::Running => self.timers.note(Some(task.at_us), id, is_there),
+            State::Outgoing => self.errands.note(Some(0), id, is_there),
+            State::Cursor => _ = if is_there { self.cursors.insert(id) } else { self.cursors.remove(&id) },
+            _ if task.link().is_some() => self.errands.note(Some(task.at_us + SECOND), id, is_there),
+            _ if task.kept_until_us().is_some() => self.timers.note(task.kept_until_us(), id, is_there),
+            _ => self.history.note(Some(task.at_us), id, is_there),
+        }
+    }
+
+    /// Sets the timers of a row again that was looked at and left as it is. One that `is_due` is offered instead.
+    pub fn remind(&mut self, task: &Task, is_due: bool) {
+        if is_due { self.timers.note(task.expiry_us(), task.id(), true) } else { self.note_times(task, true) }
+    }
+
+    fn backlog(&mut self, queue: &str) -> Option<&mut Backlog> {
+        if !self.queues.contains_key(queue) {
+            let settings = self.settings.get(queue).copied().unwrap_or_default();
+            self.queues.insert(queue.to_owned(), Backlog { settings, ..Backlog::default() });
+        }
+        self.queues.get_mut(queue)
+    }
+
+    /// The time of arrival for one more task, beside `more` that `change` has not been told of yet.
+    ///
+    /// Errors: `QueueFull`; `NotReady` while the order of its key is not known.
+    pub fn admit(&mut self, task: &Task, more: usize, now_us: i64) -> Result<i64> {
+        let queue = task.queue();
+        let Queue { waiting_max, ordered, .. } = self.settings.get(queue).copied().unwrap_or_default();
+        if ordered && !self.knows(Id { home: task.home, number: i64::MAX }) {
+            return Err(Error::new(Code::NotReady, "the master is still reading its tasks"));
+        }
+        if self.queues.get(queue).map_or(0, |backlog| backlog.waiting.total) + more >= waiting_max {
+            let message = format!("queue \"{queue}\" has its limit of {waiting_max} waiting tasks on a replicaset");
+            return Err(Error::new(Code::QueueFull, message).with_hint("submit later, or raise its waiting_max"));
+        }
+        if !self.queues.contains_key(queue) {
+            self.queues.retain(|_, backlog| backlog.waiting.total + backlog.running.len() > 0);
+            if self.queues.len() >= QUEUES_MAX {
+                let message = format!("a replicaset has tasks in its limit of {QUEUES_MAX} queues");
+                return Err(Error::new(Code::QueueFull, message).with_hint("use fewer queues"));
+            }
+        }
+        self.arrived_us = now_us.max(self.arrived_us.max(self.inherited_us) + 1);
+        Ok(self.arrived_us)
+    }
+
+    /// Lets a waiting task be picked that is due and can not be lost any more.
+    pub fn offer(&mut self, task: &Task) {
+        if !self.knows(task.id()) {
+            return;
+        }
+        let Some(Backlog { lanes, .. }) = self.backlog(task.queue()) else { return };
+        let (offer, has_suspects) = (Reverse(Offer::of(task)), task.is_suspect());
+        match lanes.iter_mut().find(|lane| lane.handler == task.name && lane.has_suspects == has_suspects) {
+            Some(lane) => lane.offers.push(offer),
+            None => lanes.push(Lane { handler: task.name.clone(), has_suspects, offers: [offer].into() }),
+        }
+    }
+
+    /// How many more tasks of a queue may begin. Limits and order are known only when all rows are.
+    fn room(&self, backlog: &Backlog) -> usize {
+        match backlog.settings {
+            Queue { paused: true, .. } => 0,
+            Queue { running_max: 0, ordered: false, .. } => usize::MAX,
+            _ if !self.unread.is_empty() => 0,
+            Queue { running_max: 0, .. } => usize::MAX,
+            Queue { running_max, .. } => running_max.saturating_sub(backlog.running.len()),
+        }
+    }
+
+    /// How many tasks could be picked, at most, from the lanes that `takes` wants of each queue.
+    pub fn offered(&self, takes: impl Fn(&str, &Lane) -> bool) -> usize {
+        let of_queue = |(queue, backlog): (&String, &Backlog)| {
+            let lanes = backlog.lanes.iter().filter(|lane| !lane.offers.is_empty() && takes(queue, lane));
+            lanes.map(|lane| lane.offers.len()).sum::<usize>().min(self.room(backlog))
+        };
+        self.queues.iter().map(of_queue).sum()
+    }
+
+    /// Takes the next offer. `started` says how many tasks of a queue run that `change` has not been told of yet.
+    pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool, started: impl Fn(&str) -> usize) -> Option<Offer> {
+        let best_of = |(at, (queue, backlog)): (usize, (&String, &Backlog))| {
+            let lanes = backlog.lanes.iter().enumerate().filter(|(_, lane)| takes(queue, lane));
+            let (_, lane) = lanes.filter_map(|(at, lane)| Some((lane.offers.peek()?.0, at))).min()?;
+            (self.room(backlog) > started(queue)).then_some((backlog.pass.max(self.pass), at, lane))
+        };
+        let (pass, queue, lane) = self.queues.iter().enumerate().filter_map(best_of).min()?;
+        let backlog = self.queues.values_mut().nth(queue)?;
+        (self.pass, backlog.pass) = (pass, pass + STRIDE / u64::from(backlog.settings.weight.max(1)));
+        backlog.lanes[lane].offers.pop().map(|offer| offer.0)
+    }
+
+    pub fn obstacle(&self, task: &Task) -> Option<Obstacle> {
+        let backlog = self.queues.get(task.queue())?;
+        match backlog.first_of(task.home) {
+            Some(first) if first != task.id() => Some(Obstacle::Earlier(first)),
+            _ if backlog.settings.paused => Some(Obstacle::Paused),
+            _ => (self.room(backlog) == 0).then_some(Obstacle::Limit),
+        }
+    }
+
+    /// Has the tasks looked at now whose workers are gone.
+    pub fn recall(&mut self, is_gone: impl Fn(&Worker) -> bool) {
+        let running = self.queues.values().flat_map(|backlog| &backlog.running);
+        self.timers.0.extend(running.filter(|(_, of)| of.as_ref().is_some_and(&is_gone)).map(|(id, _)| (0, *id)));
+    }
+
+    /// Whether a task may have been waiting at another master, which may have run it without leaving a trace.
+    pub fn is_inherited(&self, task: &Task) -> bool {
+        task.created_us <= self.inherited_us
+    }
+
+    /// Whether the token of a task may have been given out by another master.
+    pub fn has_inherited_token(&self, id: Id) -> bool {
+        self.inherited_tokens.contains(&id) || !self.knows(id)
+    }
+
+    /// About what all rows take in memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes.total
+    }
+}

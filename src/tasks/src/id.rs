@@ -1,0 +1,77 @@
+//! What names a task, and one attempt at it.
+
+use model::{BucketId, Code, Error, Result};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The id of a task, which tells where it lives. Users see 32 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Id {
+    /// The hash of the sharding key.
+    pub home: i64,
+    /// The hash of the idempotency key, so that the primary index finds it; random without one.
+    pub number: i64,
+}
+
+impl Id {
+    pub const MIN: Id = Id { home: i64::MIN, number: i64::MIN };
+    pub const MAX: Id = Id { home: i64::MAX, number: i64::MAX };
+
+    /// An id in this bucket, for a row that belongs to no key.
+    pub fn in_bucket(bucket: BucketId, number: i64) -> Id {
+        Id { home: i64::from(bucket) - 1, number }
+    }
+
+    pub fn bucket(self, bucket_count: u32) -> BucketId {
+        sharding::bucket_of(self.home as u64, bucket_count)
+    }
+
+    /// Errors: `Argument`.
+    pub fn parse(text: &str) -> Result<Id> {
+        let wrong = || Error::new(Code::Argument, "the id of a task has 32 hexadecimal digits, as submit returns it");
+        words(text).map(|[home, number]| Id { home, number }).ok_or_else(wrong)
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:016x}", self.home, self.number)
+    }
+}
+
+/// The right to end one attempt at a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub id: Id,
+    pub nonce: i64,
+}
+
+impl Token {
+    /// The token as workers of the cluster with this id get it.
+    pub fn to_text(self, cluster: &str) -> String {
+        format!("{}{:016x}{:016x}", self.id, self.nonce, hash(cluster))
+    }
+
+    /// Errors: `Argument`, `ForeignCluster`.
+    pub fn parse(text: &str, cluster: &str) -> Result<Token> {
+        match words(text) {
+            Some([home, number, nonce, of]) if of == hash(cluster) => Ok(Token { id: Id { home, number }, nonce }),
+            Some(_) => Err(Error::new(Code::ForeignCluster, "the token is of another cluster")
+                .with_hint("end a task in the cluster that it was claimed from")),
+            None => Err(Error::new(Code::Argument, "a token has 64 hexadecimal digits, as claim returns it")),
+        }
+    }
+}
+
+pub(crate) fn hash(text: &str) -> i64 {
+    xxh3_64(text.as_bytes()) as i64
+}
+
+/// Numbers of 16 hexadecimal digits each.
+fn words<const N: usize>(text: &str) -> Option<[i64; N]> {
+    if text.len() != N * 16 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    Some(std::array::from_fn(|at| u64::from_str_radix(&text[at * 16..][..16], 16).unwrap_or(0) as i64))
+}

@@ -1,0 +1,310 @@
+//! How the row of a task changes. Each function is part of one transaction at the master of the row's bucket; nothing
+//! that it returns may leave the master before all members in sync have that transaction.
+
+use crate::task::SUSPECT_STRIKES;
+use crate::{Id, MS, SECOND, State, Task, Token, Worker, payload};
+use model::temporal::format_timestamp;
+use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+
+/// The pauses between attempts grow threefold from the first to the longest.
+const PAUSE_FIRST_US: i64 = SECOND;
+const PAUSE_MAX_US: i64 = 3_600 * SECOND;
+/// The lease of an attempt for which nobody has said one.
+pub const LEASE_MS_DEFAULT: u64 = 60_000;
+/// An instance interrupts an attempt by itself, and has this long to say so.
+const REPORT_MS: u64 = 5_000;
+/// Tarantool's tuples end at 1 MiB.
+const ROW_BYTES_MAX: usize = 1_000 << 10;
+const ERROR_BYTES_MAX: usize = 1_000;
+const RECEIPT_S: u32 = 7 * 86_400;
+
+/// A transaction over the rows of tasks.
+pub trait Store {
+    fn now_us(&self) -> i64;
+    fn random(&mut self) -> i64;
+    /// Errors: `WrongBucket` and the like when the row is not this master's.
+    fn get(&mut self, id: Id) -> Result<Option<Task>>;
+    /// Puts one version of a row in place of another; None stands for no row.
+    fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()>;
+    /// The time of arrival for one more waiting task. Errors: `QueueFull`.
+    fn admit(&mut self, task: &Task) -> Result<i64>;
+}
+
+/// Why an attempt failed, and what its handler wants done about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub message: String,
+    pub retry_after_ms: Option<u64>,
+    /// Further attempts are of no use.
+    pub is_final: bool,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self { message: shortened(&format!("{}: {error}", error.code.name())), ..Self::default() }
+    }
+}
+
+/// As much of an error's text as a row keeps.
+pub fn shortened(message: &str) -> String {
+    message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
+}
+
+fn change(store: &mut impl Store, old: &Task, edit: impl FnOnce(&mut Task)) -> Result<Task> {
+    let mut new = old.clone();
+    edit(&mut new);
+    store.write(Some(old), Some(&new)).map(|()| new)
+}
+
+/// Errors: `NoSuchTask`.
+pub fn find(store: &mut impl Store, id: Id) -> Result<Task> {
+    found(id, store.get(id)?)
+}
+
+/// The same for a row that was read.
+pub fn found(id: Id, row: Option<Task>) -> Result<Task> {
+    row.filter(|task| task.state.name().is_some()).ok_or_else(|| {
+        Error::new(Code::NoSuchTask, format!("there is no task {id}"))
+            .with_hint("a task that is over is forgotten in time; an idempotency key keeps it for a day")
+    })
+}
+
+/// Writes a new task, or finds the one that has its idempotency key.
+///
+/// Errors: `IdempotencyMismatch`, `QueueFull`.
+pub fn submit(store: &mut impl Store, task: &Task) -> Result<Task> {
+    match store.get(task.id())? {
+        None => {
+            let task = Task { created_us: store.admit(task)?, ..task.clone() };
+            store.write(None, Some(&task)).map(|()| task)
+        }
+        Some(known) if known.digest == task.digest && known.idempotency_key == task.idempotency_key => Ok(known),
+        Some(known) => {
+            let message = format!("the idempotency key is that of task {}, which has other arguments", known.id());
+            Err(Error::new(Code::IdempotencyMismatch, message).with_hint("use another key for another task"))
+        }
+    }
+}
+
+/// Submits a task as part of a transaction in the bucket of `cause`. What can not be submitted here and now is written
+/// beside the cause, and delivered later.
+pub fn follow_up(store: &mut impl Store, cause: Id, task: &Task) -> Result<()> {
+    if submit(store, task).is_ok() {
+        return Ok(());
+    }
+    let beside = Id { home: cause.home, number: store.random() };
+    let outgoing = Task { state: State::Outgoing, created_us: store.now_us(), ..task.clone() };
+    store.write(None, Some(&outgoing.with_id(beside).with_link(Some(task.id()))))
+}
+
+/// Takes a follow-up in at its own bucket. May be repeated: the row is kept until `unlink`.
+///
+/// Errors: `QueueFull`.
+pub fn deliver(store: &mut impl Store, outgoing: &Task) -> Result<()> {
+    let id = outgoing.link().ok_or_else(|| Error::internal("a follow-up has no destination"))?;
+    let task = Task { state: State::Waiting, ..outgoing.clone() }.with_id(id).with_link(Some(outgoing.id()));
+    match submit(store, &task) {
+        Err(error) if error.code == Code::IdempotencyMismatch => {
+            let error = Some(Failure::from(error).message);
+            let dead = Task { number: outgoing.number, state: State::Dead, at_us: store.now_us(), error, ..task };
+            if store.get(dead.id())?.is_some() { Ok(()) } else { store.write(None, Some(&dead)) }
+        }
+        submitted => submitted.map(drop),
+    }
+}
+
+/// Ends a follow-up's journey at one of its ends: the outgoing row goes when the other one is safe, and that one may be
+/// forgotten when the outgoing row is gone for good.
+pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
+    match store.get(id)? {
+        Some(task) if task.state == State::Outgoing => store.write(Some(&task), None),
+        Some(task) => store.write(Some(&task), Some(&task.clone().with_link(None))),
+        None => Ok(()),
+    }
+}
+
+/// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout counts.
+pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, lease_ms: Option<u64>) -> Result<Task> {
+    let lease_ms =
+        lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
+    let (until_us, nonce) = (store.now_us() + lease_ms as i64 * MS, store.random());
+    change(store, task, |task| {
+        (task.state, task.at_us, task.nonce) = (State::Running, until_us, Some(nonce));
+        (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
+        task.attempt += 1;
+    })
+}
+
+/// The task that a token is for, also when its lease is over, or when this very token has made it `done`.
+///
+/// Errors: `StaleToken`.
+pub fn holder(store: &mut impl Store, token: Token) -> Result<Task> {
+    store.get(token.id)?.filter(|task| task.nonce == Some(token.nonce)).ok_or_else(|| stale(token.id))
+}
+
+fn stale(id: Id) -> Error {
+    Error::new(Code::StaleToken, format!("the token does not count for task {id} any more"))
+        .with_hint("the task has ended, was cancelled or was given to another worker: leave it")
+}
+
+/// Has the lease of an attempt end this long from now. Errors: `StaleToken` when the task is over.
+pub fn extend(store: &mut impl Store, task: &Task, lease_ms: u64) -> Result<Task> {
+    if task.state.is_over() {
+        return Err(stale(task.id()));
+    }
+    let until_us = store.now_us() + lease_ms as i64 * MS;
+    change(store, task, |task| (task.state, task.at_us) = (State::Running, until_us))
+}
+
+/// A waiting task as it is while its handler runs without a claim. This version of the row is never written.
+pub fn unclaimed(task: &Task) -> Task {
+    Task { attempt: task.attempt + 1, nonce: None, worker: None, incarnation: None, ..task.clone() }
+}
+
+/// Writes `done` over `old`, in the transaction of the attempt's effects.
+///
+/// Errors: those of `payload::check`.
+pub fn complete(store: &mut impl Store, old: &Task, attempt: Task, result: Vec<u8>) -> Result<Task> {
+    payload::check("the result of the task", &result)?;
+    let result = (result != [0xc0]).then(|| result.into());
+    let mut done = Task { state: State::Done, at_us: store.now_us(), result, error: None, strikes: 0, ..attempt };
+    if done.bytes() > ROW_BYTES_MAX {
+        done.args = None;
+    }
+    store.write(Some(old), Some(&done)).map(|()| done)
+}
+
+/// Writes the failure of an attempt over `old`: the task waits for the next one, or is dead.
+///
+/// Errors: `StaleToken` when it is done.
+pub fn fail(store: &mut impl Store, old: &Task, attempt: Task, failure: &Failure) -> Result<Task> {
+    if old.state == State::Done {
+        return Err(stale(old.id()));
+    }
+    let failed = after_failure(store, Task { nonce: None, strikes: 0, ..attempt }, failure);
+    store.write(Some(old), Some(&failed)).map(|()| failed)
+}
+
+fn after_failure(store: &mut impl Store, task: Task, failure: &Failure) -> Task {
+    let error = Some(shortened(&failure.message));
+    if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
+        return Task { state: State::Dead, at_us: store.now_us(), error, ..task };
+    }
+    let usual_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(task.attempt.saturating_sub(1)));
+    let usual_us = usual_us.min(PAUSE_MAX_US * 4 / 5);
+    let jittered_us = usual_us + store.random().rem_euclid(usual_us / 4);
+    let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MS);
+    Task { state: State::Waiting, at_us: store.now_us() + pause_us, error, ..task }
+}
+
+/// What cut a running attempt short. Its token counts until the task is given to another worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    LeaseOver,
+    /// The instance that ran it is gone, perhaps because of it.
+    WorkerGone,
+    /// The instance gave it back.
+    Released,
+}
+
+/// Ends a running attempt of which nothing is known.
+pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result<Task> {
+    let what = match by {
+        Interruption::LeaseOver => "ran out of time",
+        Interruption::WorkerGone => "lost its instance",
+        Interruption::Released => "was interrupted",
+    };
+    let (now_us, worker) = (store.now_us(), old.worker.as_deref().unwrap_or_default());
+    let message = format!("attempt {} on {worker} {what} at {}", old.attempt, format_timestamp(now_us, true));
+    let strikes = old.strikes + u8::from(by == Interruption::WorkerGone);
+    let task = Task { strikes, error: Some(message.clone()), ..old.clone() };
+    let new = match by {
+        _ if task.at_most_once => Task { state: State::Lost, at_us: now_us, ..task },
+        _ if strikes > SUSPECT_STRIKES => buried(task, now_us),
+        Interruption::LeaseOver => {
+            after_failure(store, task, &Failure { message, retry_after_ms: Some(0), is_final: false })
+        }
+        // That is no failure of the task, and uses up none of its attempts.
+        _ => Task { state: State::Waiting, at_us: 0, attempts_max: task.attempts_max + 1, ..task },
+    };
+    store.write(Some(old), Some(&new)).map(|()| new)
+}
+
+fn buried(task: Task, now_us: i64) -> Task {
+    let error = "the task ended or hung its process each time that it ran, at last when it ran alone";
+    Task { state: State::Dead, at_us: now_us, nonce: None, error: Some(error.into()), ..task }
+}
+
+/// Counts the end of the previous master against a task that may have run there without a claim.
+pub fn inherit(store: &mut impl Store, task: &Task) -> Result<Task> {
+    if task.strikes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.strikes = 1) }
+}
+
+/// Notes that an `apply` is about to run which may have ended the previous master. The note stays if it ends this one too.
+pub fn strike(store: &mut impl Store, task: &Task) -> Result<Task> {
+    let now_us = store.now_us();
+    change(store, task, |task| match task.strikes {
+        0..=SUSPECT_STRIKES => task.strikes = task.strikes.max(1) + 1,
+        _ => *task = buried(task.clone(), now_us),
+    })
+}
+
+/// Takes such a note back. Errors: `StaleToken`.
+pub fn pardon(store: &mut impl Store, token: Token, strikes: u8) -> Result<Task> {
+    holder(store, token).and_then(|task| change(store, &task, |task| task.strikes = strikes))
+}
+
+/// Does what the time asks of a row, and returns it unless it is forgotten.
+pub fn age(store: &mut impl Store, task: Task) -> Result<Option<Task>> {
+    let now_us = store.now_us();
+    let has_come = |time_us: Option<i64>| time_us.is_some_and(|time_us| time_us <= now_us);
+    match task.state {
+        State::Waiting if has_come(task.expiry_us()) => {
+            change(store, &task, |task| (task.state, task.at_us) = (State::Expired, now_us)).map(Some)
+        }
+        State::Running if task.at_us <= now_us => interrupt(store, &task, Interruption::LeaseOver).map(Some),
+        state if state.is_over() && task.link().is_none() && has_come(task.kept_until_us()) => {
+            store.write(Some(&task), None).map(|()| None)
+        }
+        _ => Ok(Some(task)),
+    }
+}
+
+/// Ends a task and voids its token. One that is done or expired stays so.
+pub fn cancel(store: &mut impl Store, task: Task) -> Result<Task> {
+    if !matches!(task.state, State::Waiting | State::Running | State::Dead | State::Lost) {
+        return Ok(task);
+    }
+    let now_us = store.now_us();
+    change(store, &task, |task| (task.state, task.at_us, task.nonce) = (State::Cancelled, now_us, None))
+}
+
+/// Has a task begin at once; one that is over, with all its attempts.
+///
+/// Errors: `InUse` for one that runs or is done; `QueueFull`.
+pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
+    match task.state {
+        State::Waiting => change(store, task, |task| task.at_us = 0),
+        State::Dead | State::Lost | State::Cancelled | State::Expired => {
+            let created_us = store.admit(task)?;
+            change(store, task, |task| {
+                (task.state, task.at_us, task.created_us) = (State::Waiting, 0, created_us);
+                (task.attempt, task.strikes, task.nonce, task.expires_us) = (0, 0, None, None);
+            })
+        }
+        state => {
+            let message = format!("task {} is {}", task.id(), state.name().unwrap_or_default());
+            Err(Error::new(Code::InUse, message).with_hint("only a task that waits or has failed can be retried"))
+        }
+    }
+}
+
+/// Writes a receipt; false when it is there already.
+pub fn receive(store: &mut impl Store, id: Id) -> Result<bool> {
+    if store.get(id)?.is_some() {
+        return Ok(false);
+    }
+    let receipt = Task { state: State::Receipt, at_us: store.now_us(), remember_s: Some(RECEIPT_S), ..Task::default() };
+    store.write(None, Some(&receipt.with_id(id))).map(|()| true)
+}

@@ -1,0 +1,98 @@
+//! Tasks as users see them: MessagePack maps, without the fields that a task does not have.
+
+use crate::{State, Task};
+use model::msgpack::{write_int, write_str};
+use model::temporal::format_timestamp;
+use serde_bytes::ByteBuf;
+
+/// A map that is being written.
+struct Map {
+    bytes: Vec<u8>,
+}
+
+impl Map {
+    fn of(task: &Task) -> Map {
+        // The head of a map, whose last byte counts the fields.
+        let mut map = Map { bytes: Vec::with_capacity(128) };
+        map.bytes.extend([0xde, 0, 0]);
+        map.text("id", Some(&task.id().to_string()));
+        map
+    }
+
+    fn field(&mut self, name: &str) -> &mut Vec<u8> {
+        self.bytes[2] += 1;
+        write_str(&mut self.bytes, name);
+        &mut self.bytes
+    }
+
+    fn text(&mut self, name: &str, text: Option<&str>) {
+        text.inspect(|text| write_str(self.field(name), text));
+    }
+
+    fn payload(&mut self, name: &str, bytes: &Option<ByteBuf>) {
+        bytes.iter().for_each(|bytes| self.field(name).extend_from_slice(bytes));
+    }
+
+    fn time(&mut self, name: &str, time_us: i64) {
+        write_str(self.field(name), &format_timestamp(time_us, true));
+    }
+
+    fn outcome(&mut self, task: &Task, is_trusted: bool) {
+        self.text("state", task.state.name());
+        if is_trusted {
+            self.payload("result", &task.result);
+            self.text("error", task.error.as_deref());
+        }
+    }
+
+    fn order(&mut self, task: &Task, is_trusted: bool) {
+        self.text("task", Some(&task.name));
+        self.text("table", task.table.as_deref());
+        write_int(self.field("attempt"), task.attempt.into());
+        if is_trusted {
+            key(task).inspect(|key| self.field("key").extend_from_slice(key));
+            self.payload("args", &task.args);
+            self.text("idempotency_key", task.idempotency_key.as_deref());
+        }
+    }
+}
+
+/// The MessagePack of the key: its value if it has one column, an array otherwise.
+pub fn key(task: &Task) -> Option<&[u8]> {
+    task.key.as_ref().map(|key| key.strip_prefix(&[0x91]).unwrap_or(key))
+}
+
+/// `{id, state, result, error}`. A reader who is not trusted sees no data.
+pub fn brief(task: &Task, is_trusted: bool) -> Vec<u8> {
+    let mut map = Map::of(task);
+    map.outcome(task, is_trusted);
+    map.bytes
+}
+
+/// All that is known of a task.
+pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> {
+    let mut map = Map::of(task);
+    map.outcome(task, is_trusted);
+    map.order(task, is_trusted);
+    map.text("queue", Some(task.queue()));
+    map.text("semantics", Some(if task.at_most_once { "at_most_once" } else { "exactly_once" }));
+    map.text("worker", task.worker.as_deref());
+    map.text("waits_for", waits_for);
+    write_int(map.field("attempts"), task.attempts_max.into());
+    write_int(map.field("priority"), task.priority.into());
+    map.time("created_at", task.created_us);
+    match task.state {
+        State::Running => map.time("lease_until", task.at_us),
+        state if state.is_over() => map.time("ended_at", task.at_us),
+        _ => map.time("run_at", task.at_us.max(task.created_us)),
+    }
+    map.bytes
+}
+
+/// What a worker needs to do a task; one outside the cluster gets a token.
+pub fn order(task: &Task, token: Option<&str>) -> Vec<u8> {
+    let mut map = Map::of(task);
+    map.order(task, true);
+    map.text("token", token);
+    map.bytes
+}

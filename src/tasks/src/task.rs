@@ -1,0 +1,192 @@
+//! A task's row.
+
+use crate::{DEFAULT_QUEUE, Id, SECOND, Token};
+use model::{BucketId, Code, Error, Result, RoleId};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// How long tasks are kept that a person may want to retry.
+const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND;
+/// What a row takes in memory beside its texts and payloads, with its places in the index and the agenda.
+const ROW_BYTES: usize = 128;
+/// A task that was interrupted this often runs alone; after one more time it is taken for the cause.
+pub(crate) const SUSPECT_STRIKES: u8 = 2;
+
+/// The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "u8", try_from = "u8")]
+pub enum State {
+    #[default]
+    Waiting = 0,
+    Running = 1,
+    Done = 2,
+    Dead = 3,
+    Cancelled = 4,
+    Expired = 5,
+    Lost = 6,
+    /// A follow-up in the bucket of its cause, until it is in its own: `link` is its id there.
+    Outgoing = 7,
+    /// No task: the last period of a schedule in `at_us`, and its last task in `link`.
+    Cursor = 8,
+    /// No task: a statement of a migration has changed this bucket.
+    Receipt = 9,
+}
+
+impl State {
+    pub const ALL: [State; 10] = {
+        use State::*;
+        [Waiting, Running, Done, Dead, Cancelled, Expired, Lost, Outgoing, Cursor, Receipt]
+    };
+
+    /// What users read; None for rows that are no tasks.
+    pub fn name(self) -> Option<&'static str> {
+        Some(match self {
+            State::Waiting | State::Outgoing => "waiting",
+            State::Running => "running",
+            State::Done => "done",
+            State::Dead => "dead",
+            State::Cancelled => "cancelled",
+            State::Expired => "expired",
+            State::Lost => "lost",
+            State::Cursor | State::Receipt => return None,
+        })
+    }
+
+    pub fn is_over(self) -> bool {
+        !matches!(self, State::Waiting | State::Running | State::Outgoing | State::Cursor)
+    }
+}
+
+impl From<State> for u8 {
+    fn from(state: State) -> u8 {
+        state as u8
+    }
+}
+
+impl TryFrom<u8> for State {
+    type Error = &'static str;
+
+    fn try_from(number: u8) -> Result<State, Self::Error> {
+        State::ALL.get(usize::from(number)).copied().ok_or("no state has this number")
+    }
+}
+
+/// Who works on a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Worker {
+    pub name: String,
+    /// The incarnation of an instance; None for a worker outside the cluster, whose end nobody sees.
+    pub incarnation: Option<u64>,
+}
+
+/// The fields of the stored tuple, in their order: see `table`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    pub bucket: BucketId,
+    pub home: i64,
+    pub number: i64,
+    pub state: State,
+    /// The handler.
+    pub name: String,
+    /// None for the default queue.
+    pub queue: Option<String>,
+    pub table: Option<String>,
+    /// A MessagePack array.
+    pub key: Option<ByteBuf>,
+    /// A MessagePack array; None when it had to make room for the result.
+    pub args: Option<ByteBuf>,
+    /// Who submitted the task.
+    pub owner: RoleId,
+    /// When it arrived at its master, later than all before it.
+    pub created_us: i64,
+    /// Waiting: when it is due, 0 for at once. Running: the end of its lease. Over: since when.
+    pub at_us: i64,
+    /// Attempts that have begun.
+    pub attempt: u32,
+    pub attempts_max: u32,
+    pub priority: i8,
+    pub at_most_once: bool,
+    pub timeout_ms: Option<u64>,
+    pub expires_us: Option<i64>,
+    pub idempotency_key: Option<String>,
+    /// A fingerprint of handler and arguments, beside an idempotency key.
+    pub digest: Option<i64>,
+    pub remember_s: Option<u32>,
+    /// The nonce of the token that may end the task.
+    pub nonce: Option<i64>,
+    pub worker: Option<String>,
+    pub incarnation: Option<u64>,
+    /// How often in a row its process ended while it ran.
+    pub strikes: u8,
+    pub result: Option<ByteBuf>,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+    /// In a follow-up that has arrived: its `Outgoing` row, as long as that may still be there.
+    pub link_home: Option<i64>,
+    pub link_number: Option<i64>,
+}
+
+impl Task {
+    /// Errors: `Corrupted`.
+    pub fn from_tuple(tuple: &[u8]) -> Result<Task> {
+        rmp_serde::from_slice(tuple).map_err(|error| Error::new(Code::Corrupted, format!("a task's row: {error}")))
+    }
+
+    /// Appends the tuple. Errors: `Internal`, which no task causes.
+    pub fn write_tuple(&self, out: &mut Vec<u8>) -> Result<()> {
+        rmp_serde::encode::write(out, self).map_err(|error| Error::internal(format!("a task's row: {error}")))
+    }
+
+    pub fn id(&self) -> Id {
+        Id { home: self.home, number: self.number }
+    }
+
+    pub fn with_id(self, id: Id) -> Task {
+        Task { home: id.home, number: id.number, ..self }
+    }
+
+    pub fn link(&self) -> Option<Id> {
+        Some(Id { home: self.link_home?, number: self.link_number? })
+    }
+
+    pub fn with_link(self, link: Option<Id>) -> Task {
+        Task { link_home: link.map(|id| id.home), link_number: link.map(|id| id.number), ..self }
+    }
+
+    pub fn token(&self) -> Option<Token> {
+        self.nonce.map(|nonce| Token { id: self.id(), nonce })
+    }
+
+    pub fn queue(&self) -> &str {
+        self.queue.as_deref().unwrap_or(DEFAULT_QUEUE)
+    }
+
+    /// Who has, or last had, the token.
+    pub fn holder(&self) -> Option<Worker> {
+        self.worker.clone().map(|name| Worker { name, incarnation: self.incarnation })
+    }
+
+    /// Whether it may be what ended its processes, and has to run alone.
+    pub fn is_suspect(&self) -> bool {
+        self.strikes >= SUSPECT_STRIKES
+    }
+
+    /// When it is too late to begin; None once it has begun.
+    pub fn expiry_us(&self) -> Option<i64> {
+        self.expires_us.filter(|_| self.attempt == 0)
+    }
+
+    /// Until when a task that is over has to be kept; None when it is mere history.
+    pub fn kept_until_us(&self) -> Option<i64> {
+        let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND);
+        let has_failed = matches!(self.state, State::Dead | State::Lost);
+        remembered.max(has_failed.then_some(FAILED_KEPT_US)).map(|kept| self.at_us + kept)
+    }
+
+    /// About what the row takes in memory.
+    pub fn bytes(&self) -> usize {
+        let texts = [&self.queue, &self.table, &self.idempotency_key, &self.worker, &self.error];
+        let payloads = [&self.key, &self.args, &self.result].into_iter().flatten().map(|bytes| bytes.len());
+        ROW_BYTES + self.name.len() + texts.into_iter().flatten().map(String::len).chain(payloads).sum::<usize>()
+    }
+}

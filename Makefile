@@ -57,6 +57,7 @@ build: deps ## build the module into build/
 	for door in picodata.so $(PACKAGES:%=picodata/%.so); do \
 		place $(RELEASE)/libpicodata_doors.so $(BUILD)/$$door; \
 	done; \
+	place $(RELEASE)/libchecksum.so $(BUILD)/checksum.so; \
 	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
 	place $(RELEASE)/libpicodata_doors.so $(BUILD)/floor/picodata/peer.so
 

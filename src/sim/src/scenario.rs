@@ -13,11 +13,13 @@ pub struct Options {
     pub is_traced: bool,
     /// Whether instances begin with the first build, and come back with the newest after some restart.
     pub are_upgraded: bool,
+    /// Whether the cluster also runs tasks, schedules and a role.
+    pub has_programs: bool,
 }
 
 impl Options {
     pub fn new(seed: u64) -> Self {
-        Self { seed, defect: None, is_traced: false, are_upgraded: false }
+        Self { seed, defect: None, is_traced: false, are_upgraded: false, has_programs: false }
     }
 }
 
@@ -64,6 +66,20 @@ pub enum Defect {
     RaisesFormatEarly,
     /// A new master blames its followers for not having acknowledged before they followed it.
     BlamesNewFollowers,
+    /// `done` is written in another transaction than the task's effects.
+    EndsApart,
+    /// Any worker that ever had a task may end it.
+    IgnoresTokens,
+    /// A worker gets its task before `running` is acknowledged.
+    RunsEarly,
+    /// Follow-ups leave before their cause is acknowledged.
+    SendsEarly,
+    /// A period is written in another transaction than its task.
+    FiresApart,
+    /// A move leaves the idempotency keys of ended tasks behind.
+    ForgetsKeys,
+    /// The new holder of a role's seat does not wait out the lease of the old one.
+    SitsAtOnce,
 }
 
 /// The numbers of one run, drawn from its seed. Times are in microseconds of the simulated clock.

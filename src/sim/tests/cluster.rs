@@ -22,6 +22,7 @@ impl Total for Report {
         self.masters += one.masters;
         self.wipes += one.wipes;
         self.moves += one.moves;
+        self.tasks += one.tasks;
     }
 
     fn virtual_us(&self) -> u64 {
@@ -48,6 +49,14 @@ fn assert_the_runs_were_eventful(total: &Report, count: u64) {
     assert!(total.wipes > count / 20, "{total:?}");
     assert!(total.snapshots > count, "{total:?}");
     assert!(total.moves > count / 2, "{total:?}");
+}
+
+#[test]
+fn tasks_schedules_and_roles_keep_their_promises_on_every_seed() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 500));
+    let with_programs = |seed, is_traced| run(Options { is_traced, has_programs: true, ..Options::new(seed) });
+    let total = run_seeds(first, count, with_programs);
+    assert!(count < 100 || total.tasks > 100 * count && total.moves > count / 2, "{total:?}");
 }
 
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.

@@ -10,7 +10,8 @@ fn assert_noticed(defect: Defect, seeds: RangeInclusive<u64>, promise: &str) {
     let mut others = Vec::new();
     for seed in seeds.clone() {
         let are_upgraded = defect == Defect::RaisesFormatEarly;
-        let options = Options { defect: Some(defect), are_upgraded, ..Options::new(seed) };
+        let has_programs = promise.starts_with("once") || promise == "one_holder";
+        let options = Options { defect: Some(defect), are_upgraded, has_programs, ..Options::new(seed) };
         let Err(failure) = run(options) else { continue };
         if failure.what.starts_with(promise) {
             println!("{defect:?} is noticed by seed {seed}");
@@ -85,4 +86,39 @@ fn voters_that_trust_what_they_know_of_their_votes_leave_no_majority() {
 #[test]
 fn later_lives_that_take_themselves_for_the_first_leave_no_majority() {
     assert_noticed(Defect::ForgetsEarlierLives, 9201..=9300, "liveness");
+}
+
+#[test]
+fn done_apart_from_the_effects_doubles_them() {
+    assert_noticed(Defect::EndsApart, 1..=500, "once: effect");
+}
+
+#[test]
+fn tokens_that_are_not_compared_let_a_former_worker_end_a_task() {
+    assert_noticed(Defect::IgnoresTokens, 1..=500, "once: attempt");
+}
+
+#[test]
+fn a_start_that_is_not_acknowledged_is_made_twice() {
+    assert_noticed(Defect::RunsEarly, 1..=500, "once: task");
+}
+
+#[test]
+fn follow_ups_that_leave_before_their_cause_is_safe_are_doubled() {
+    assert_noticed(Defect::SendsEarly, 1..=500, "once: effect");
+}
+
+#[test]
+fn a_period_apart_from_its_task_fires_twice() {
+    assert_noticed(Defect::FiresApart, 1..=500, "once");
+}
+
+#[test]
+fn keys_that_a_move_forgets_let_tasks_run_again() {
+    assert_noticed(Defect::ForgetsKeys, 1..=500, "once");
+}
+
+#[test]
+fn a_seat_that_is_taken_at_once_has_two_holders() {
+    assert_noticed(Defect::SitsAtOnce, 1..=500, "one_holder");
 }

@@ -10,7 +10,7 @@
 //! pick     the next task of the queue whose turn it is
 //! ```
 
-use crate::{Id, QUEUES_MAX, Queue, SECOND, State, Task, Worker};
+use crate::{Id, QUEUES_MAX, Queue, SECOND, State, Task, Token, Worker};
 use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -108,12 +108,16 @@ impl Timers {
     }
 
     fn note(&mut self, at_us: Option<i64>, id: Id, is_there: bool) {
-        match at_us {
-            Some(at_us) if is_there => self.set(at_us, id),
-            Some(at_us) => _ = self.0.remove(&(at_us, id)),
-            None => {}
-        }
+        at_us.into_iter().for_each(|at_us| set_member(&mut self.0, (at_us, id), is_there));
     }
+}
+
+fn set_member<T: Ord>(set: &mut BTreeSet<T>, member: T, is_there: bool) {
+    _ = if is_there { set.insert(member) } else { set.remove(&member) };
+}
+
+fn still_reading() -> Error {
+    Error::new(Code::NotReady, "the master is still reading its tasks")
 }
 
 /// What keeps a task from beginning, though it is due.
@@ -142,6 +146,8 @@ pub struct Agenda {
     inherited_us: i64,
     /// Tasks whose tokens were given out by another master.
     inherited_tokens: BTreeSet<Id>,
+    /// The running tasks by their nonces.
+    claims: BTreeSet<(i64, Id)>,
     /// Tasks that become due, expire, run out of time, or are forgotten.
     pub timers: Timers,
     /// Follow-ups about which another bucket is to be asked.
@@ -196,6 +202,7 @@ impl Agenda {
         self.bytes.retain(owns);
         self.cursors.retain(stays);
         self.confirmed.retain(stays);
+        self.claims.retain(|(_, id)| stays(id));
         self.inherited_tokens.retain(stays);
         for timers in [&mut self.timers, &mut self.errands, &mut self.history] {
             timers.0.retain(|(_, id)| stays(id));
@@ -262,6 +269,9 @@ impl Agenda {
         if !matches!(task.state, State::Waiting | State::Running) {
             return;
         }
+        if let Some(nonce) = task.nonce.filter(|_| task.state == State::Running) {
+            set_member(&mut self.claims, (nonce, id), is_there);
+        }
         let Some(backlog) = self.backlog(task.queue()) else { return };
         match task.state {
             State::Waiting => backlog.waiting.add(bucket, sign),
@@ -269,8 +279,7 @@ impl Agenda {
             _ => _ = backlog.running.remove(&id),
         }
         if backlog.settings.ordered {
-            let place = (task.home, task.created_us, task.number);
-            _ = if is_there { backlog.order.insert(place) } else { backlog.order.remove(&place) };
+            set_member(&mut backlog.order, (task.home, task.created_us, task.number), is_there);
         }
     }
 
@@ -283,7 +292,7 @@ impl Agenda {
             }
             State::Running => self.timers.note(Some(task.at_us), id, is_there),
             State::Outgoing => self.errands.note(Some(0), id, is_there),
-            State::Cursor => _ = if is_there { self.cursors.insert(id) } else { self.cursors.remove(&id) },
+            State::Cursor => set_member(&mut self.cursors, id, is_there),
             _ if task.link().is_some() => self.errands.note(Some(task.at_us + SECOND), id, is_there),
             _ if task.kept_until_us().is_some() => self.timers.note(task.kept_until_us(), id, is_there),
             _ => self.history.note(Some(task.at_us), id, is_there),
@@ -310,7 +319,7 @@ impl Agenda {
         let queue = task.queue();
         let Queue { waiting_max, ordered, .. } = self.settings.get(queue).copied().unwrap_or_default();
         if ordered && !self.knows(Id { home: task.home, number: i64::MAX }) {
-            return Err(Error::new(Code::NotReady, "the master is still reading its tasks"));
+            return Err(still_reading());
         }
         if self.queues.get(queue).map_or(0, |backlog| backlog.waiting.total) + more >= waiting_max {
             let message = format!("queue \"{queue}\" has its limit of {waiting_max} waiting tasks on a replicaset");
@@ -380,6 +389,12 @@ impl Agenda {
             _ if backlog.settings.paused => Some(Obstacle::Paused),
             _ => (self.room(backlog) == 0).then_some(Obstacle::Limit),
         }
+    }
+
+    /// The tasks that run under the nonce of one claim. Errors: `NotReady` until all rows are read.
+    pub fn claimed_under(&self, nonce: i64) -> Result<Vec<Token>> {
+        let claimed = self.claims.range((nonce, Id::MIN)..=(nonce, Id::MAX)).map(|&(nonce, id)| Token { id, nonce });
+        if self.unread.is_empty() && !self.read.is_empty() { Ok(claimed.collect()) } else { Err(still_reading()) }
     }
 
     /// Has the tasks looked at now whose workers are gone.

@@ -32,7 +32,15 @@ pub enum Request {
     Cancel(Id),
     Retry(Id),
     /// Answers an array of the rows of tasks, from any buckets of the master that is asked.
-    Claim(Claim),
+    Claim {
+        claim: Claim,
+        nonce: i64,
+    },
+    /// Takes back, at the master of `at`, a claim whose answer was lost. Answers nil.
+    Unclaim {
+        at: Id,
+        nonce: i64,
+    },
     Extend {
         token: Token,
         lease_ms: u64,
@@ -78,8 +86,8 @@ impl Request {
             Request::Submit(task) => task.id(),
             Request::Deliver { outgoing, .. } => outgoing.link().unwrap_or(outgoing.id()),
             Request::Get(id) | Request::Cancel(id) | Request::Retry(id) | Request::Exists(id) => *id,
-            Request::Claim(_) => Id::MIN,
-            Request::Transact { at, .. } | Request::Once { receipt: at, .. } => *at,
+            Request::Claim { .. } => Id::MIN,
+            Request::Unclaim { at, .. } | Request::Transact { at, .. } | Request::Once { receipt: at, .. } => *at,
             Request::Extend { token, .. } | Request::Finish { token, .. } | Request::Fail { token, .. } => token.id,
             Request::Run(token) | Request::Release(token) => token.id,
         }
@@ -89,7 +97,7 @@ impl Request {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Request::Submit(task) => task.idempotency_key.is_some(),
-            Request::Claim(_) | Request::Run(_) | Request::Transact { .. } => false,
+            Request::Claim { .. } | Request::Run(_) | Request::Transact { .. } => false,
             // The first one voids what the second would need.
             Request::Retry(_) | Request::Fail { .. } => false,
             _ => true,

@@ -125,15 +125,22 @@ pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
 }
 
 /// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout counts.
-pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, lease_ms: Option<u64>) -> Result<Task> {
+pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, lease_ms: Option<u64>) -> Result<Task> {
     let lease_ms =
         lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
-    let (until_us, nonce) = (store.now_us() + lease_ms as i64 * MS, store.random());
+    let until_us = store.now_us() + lease_ms as i64 * MS;
     change(store, task, |task| {
         (task.state, task.at_us, task.nonce) = (State::Running, until_us, Some(nonce));
         (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
         task.attempt += 1;
     })
+}
+
+/// Takes back a `start` of which no worker has heard.
+pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
+    let task = holder(store, token)?;
+    let waiting = Task { state: State::Waiting, at_us: 0, attempt: task.attempt.saturating_sub(1), ..unclaimed(&task) };
+    store.write(Some(&task), Some(&waiting))
 }
 
 /// The task that a token is for, also when its lease is over, or when this very token has made it `done`.

@@ -1,1 +1,149 @@
 //! Roll-outs, seats and migrations.
+
+use super::migration::{Migration, Progress, Receipt};
+use super::*;
+use crate::tests::{bootstrap, newcomer, table};
+use crate::{Entry, Guard, InstanceState, Op};
+use model::{Format, SchemaChange};
+
+struct Cluster(State);
+
+impl Cluster {
+    /// Three instances that are online.
+    fn new() -> Cluster {
+        let mut cluster = Cluster(State::default());
+        cluster.apply(bootstrap(1)).unwrap();
+        for n in 2..=3 {
+            cluster.apply(Op::Join { instance: newcomer(n, 0, ""), tier: "default".into(), replaces: None }).unwrap();
+        }
+        let names: Vec<InstanceName> = cluster.0.topology.instances.keys().cloned().collect();
+        names.iter().for_each(|name| cluster.set(name, InstanceState::Online));
+        cluster
+    }
+
+    fn apply(&mut self, op: Op) -> Result<u64, Code> {
+        self.enter(Entry::new(op))
+    }
+
+    /// Through the bytes of the log and of a snapshot. What is refused changes nothing.
+    fn enter(&mut self, entry: Entry) -> Result<u64, Code> {
+        let (entry, before) = (Entry::from_bytes(&entry.to_bytes().unwrap(), Format::NEWEST).unwrap(), self.0.digest());
+        let result = self.0.apply(self.0.index + 1, &entry).into_result().map_err(|error| error.code);
+        assert!(result.is_ok() || self.0.digest() == before);
+        assert_eq!(State::from_bytes(&self.0.to_bytes().unwrap(), Format::NEWEST).unwrap(), self.0);
+        result
+    }
+
+    fn set(&mut self, instance: &InstanceName, state: InstanceState) {
+        let incarnation = self.0.topology.instances[instance].incarnation;
+        self.apply(Op::SetInstanceState { instance: instance.clone(), incarnation, state }).unwrap();
+    }
+
+    fn change(&mut self, change: RoleChange) -> Result<u64, Code> {
+        self.apply(Op::Programs(ProgramChange::Role { name: "r".into(), change }))
+    }
+
+    fn role(&self) -> &Role {
+        &self.0.programs.roles["r"]
+    }
+
+    fn version(&self) -> &str {
+        &self.role().current.as_ref().unwrap().manifest.version
+    }
+
+    fn deploy(&mut self, digest: u64, migrations: &[(&str, bool)]) -> Result<u64, Code> {
+        let version = digest.to_string();
+        let yaml =
+            rmp_serde::to_vec(&BTreeMap::from([("name", "r"), ("place", "one"), ("version", &version)])).unwrap();
+        let file = |&(name, has_down): &(&str, bool)| Migration { name: name.into(), digest: 0, has_down };
+        let (manifest, archive) = (Manifest::read(&yaml, 0).unwrap(), Archive { digest, pieces: 1 });
+        let release =
+            Box::new(Release { number: 0, manifest, archive, migrations: migrations.iter().map(file).collect() });
+        self.apply(Op::Programs(ProgramChange::Upload { digest, at: 0, bytes: yaml.into() }))?;
+        self.change(RoleChange::Deploy { release, settle_ms: 0 })
+    }
+
+    /// The next instance takes its turn.
+    fn begin(&mut self) -> Option<(u64, InstanceName)> {
+        let (rollout, next) = (self.role().switching()?.id, self.role().next_turn(&self.0)?.clone());
+        let begun =
+            self.change(RoleChange::Begin { rollout, instance: next.name.clone(), incarnation: next.incarnation });
+        begun.ok().map(|_| (rollout, next.name))
+    }
+
+    fn switch(&mut self) -> Option<InstanceName> {
+        let (rollout, instance) = self.begin()?;
+        self.change(RoleChange::Switched { rollout, instance: instance.clone() }).ok().map(|_| instance)
+    }
+
+    fn roll_out(&mut self, digest: u64) -> Vec<InstanceName> {
+        self.deploy(digest, &[]).unwrap();
+        std::iter::from_fn(|| self.switch()).collect()
+    }
+
+    fn migrate(&mut self, progress: Progress) {
+        self.change(RoleChange::Migrate { ticket: self.role().script().unwrap().ticket, progress }).unwrap();
+    }
+}
+
+#[test]
+fn the_holder_goes_first_and_an_instance_that_is_away_is_left_out() {
+    let mut cluster = Cluster::new();
+    let order = cluster.roll_out(1);
+    assert_eq!((order.len(), &order[0]), (3, &cluster.role().seat.as_ref().unwrap().instance));
+    cluster.set(&order[0], InstanceState::Offline);
+    let seat = cluster.role().seat.clone().unwrap();
+    assert_ne!(seat.instance, order[0]);
+    assert_eq!((cluster.roll_out(2).len(), cluster.version()), (2, "2"));
+    cluster.set(&order[0], InstanceState::Online);
+    assert_eq!(cluster.role().seat, Some(seat));
+}
+
+#[test]
+fn one_instance_has_the_turn_and_its_end_takes_all_back() {
+    let mut cluster = Cluster::new();
+    cluster.roll_out(1);
+    cluster.deploy(2, &[]).unwrap();
+    let (first, (_, second)) = (cluster.switch().unwrap(), cluster.begin().unwrap());
+    assert_eq!((cluster.begin(), cluster.deploy(3, &[])), (None, Err(Code::Conflict)));
+    assert_eq!(cluster.role().release_on(&first).unwrap().manifest.version, "2");
+    cluster.set(&second, InstanceState::Offline);
+    assert_eq!(cluster.role().release_on(&first).unwrap().manifest.version, "1");
+    assert_eq!(cluster.role().failure.as_ref().unwrap().instance, second);
+}
+
+#[test]
+fn only_the_files_of_the_last_two_versions_are_kept() {
+    let mut cluster = Cluster::new();
+    (1..=3).for_each(|digest| _ = cluster.roll_out(digest));
+    assert!(cluster.0.programs.archives.keys().eq(&[2, 3]));
+    cluster.change(RoleChange::Drop { forgets_migrations: false }).unwrap();
+    assert!(cluster.0.programs.archives.is_empty());
+}
+
+#[test]
+fn a_leader_that_takes_a_migration_over_finds_the_receipt_and_voids_the_old_ticket() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(1, &[("a", true)]).unwrap();
+    let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().script().unwrap().ticket };
+    let change = SchemaChange::CreateTable { table: table("t", false) };
+    let step = Entry::guarded(Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }, guard);
+    cluster.enter(step.clone()).unwrap();
+    cluster.migrate(Progress::Resumed);
+    assert_eq!(cluster.role().script().unwrap().receipt, Some(Receipt::Prepared(1)));
+    assert_eq!(cluster.enter(step), Err(Code::Cancelled));
+    cluster.migrate(Progress::Stepped);
+    assert_eq!(cluster.role().script().unwrap().receipt, None);
+}
+
+#[test]
+fn a_failed_migration_is_undone_as_far_as_there_is_a_way_down() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(1, &[("a", true), ("b", false), ("c", true), ("d", true)]).unwrap();
+    (0..3).for_each(|_| cluster.migrate(Progress::FileDone));
+    cluster.migrate(Progress::Failed { instance: "i1".into(), error: "no".into() });
+    assert!(cluster.role().script().unwrap().files.iter().map(|file| &file.name).eq(["c"]));
+    cluster.migrate(Progress::FileDone);
+    assert!(cluster.0.programs.migrated["r"].iter().map(|file| &file.name).eq(["a", "b"]));
+    assert_eq!(cluster.role().condition(&cluster.0), "failed");
+}

@@ -3,15 +3,15 @@
 
 use super::exchange::{self, Exchange};
 use super::handler::failure;
+use super::report;
 use crate::host::{Deadline, Event, fiber, guard};
 use crate::node::Node;
 use crate::roles;
-use crate::router;
 use catalog::Setting;
 use catalog::programs::HandlerKind;
+use model::Result;
 use model::access::ADMIN;
 use model::options::EMPTY_ARRAY;
-use model::{Code, Result};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use tasks::request::{Claim, Request, Want};
@@ -20,8 +20,6 @@ use tasks::{Task, Token, payload};
 
 /// Tasks of one claim: few enough that other instances get theirs.
 const CLAIM_MAX: usize = 16;
-/// How long the end of an attempt is sent.
-const REPORT_MS: u64 = 60_000;
 const PAUSE_S: f64 = 0.2;
 
 pub struct Pool {
@@ -112,7 +110,7 @@ impl Pool {
 
 fn work_on(task: &Task) {
     let Some(token) = task.token() else { return };
-    if let Err(error) = guard::contain(|| report(&compute(task, token))) {
+    if let Err(error) = guard::contain(|| report::send(&compute(task, token))) {
         log::debug!("task {}: its end was not taken: {error}", token.id);
     }
 }
@@ -129,21 +127,5 @@ fn compute(task: &Task, token: Token) -> Request {
         Ok(result) => Request::Finish { token, result: result.into(), statements: EMPTY_ARRAY.to_vec().into() },
         Err(_) if loaded.is_unloaded() || task.at_most_once && deadline.has_passed() => Request::Release(token),
         Err(raised) => Request::Fail { token, failure: failure(raised) },
-    }
-}
-
-/// Also through an election, in which the router gives up: the work would be done again otherwise.
-fn report(request: &Request) -> Result<()> {
-    let (router, deadline) = (router::get()?, Deadline::after_ms(REPORT_MS));
-    loop {
-        match router.ask(ADMIN, request, deadline) {
-            Err(error) if error.code.is_retryable() || error.code == Code::Unknown => {
-                if deadline.has_passed() || fiber::is_cancelled() {
-                    return Err(error);
-                }
-                router.changed.wait(Deadline::after_ms(1_000));
-            }
-            answer => return answer.map(drop),
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! Where workers wait for tasks. However many of them want the same, their instance keeps one call waiting at each master
 //! that had nothing. Its answer wakes one worker, and each worker that leaves wakes the next.
 
+use super::report;
 use super::waiting::OFFER_DOOR;
 use crate::host::{Deadline, Event, Parked, fiber, random};
 use crate::node::TIMEOUT_DEFAULT;
@@ -10,8 +11,8 @@ use model::{Code, Error, ReplicasetName, Result, RoleId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
-use tasks::Task;
 use tasks::request::{Claim, Request, Want};
+use tasks::{Id, Task};
 use wire::message::{decode, encode};
 
 const EXCHANGES_MAX: usize = 512;
@@ -115,9 +116,13 @@ impl Exchange {
             if count_max == 0 || watches && self.watched.borrow().contains(&target.replicaset) {
                 continue;
             }
-            let request = Request::Claim(Claim { count_max, ..claim.clone() });
+            let nonce = random::number();
+            let request = Request::Claim { claim: Claim { count_max, ..claim.clone() }, nonce };
             let answer = send_to(&target, self.by, &request, Deadline::after(TIMEOUT_DEFAULT));
             let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(Failure::NoAnswer));
+            if let (Err(Failure::NoAnswer(_)), Some(buckets)) = (&tasks, target.ranges.first()) {
+                report::unclaim(Id::in_bucket(buckets.first, 0), nonce);
+            }
             if watches && !tasks.as_ref().is_ok_and(|tasks| tasks.len() == count_max) {
                 self.watch(target, tasks.is_err());
             }

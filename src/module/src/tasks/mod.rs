@@ -3,7 +3,7 @@
 //! | where | | |
 //! |---|---|---|
 //! | any instance | `functions`, `admin` | `picodata.task.*`, `picodata.schedule.*` |
-//! | | `exchange`, `compute` | workers wait here for the masters; the `compute` of roles is such a worker |
+//! | | `exchange`, `compute`, `report` | workers wait here for the masters; the `compute` of roles is such a worker |
 //! | a master | `master`, `loader` | what it keeps in memory, and how that is read from the rows |
 //! | | `batch` | many jobs in one transaction |
 //! | | `requests`, `waiting` | what other instances ask for, and wait for |
@@ -20,6 +20,7 @@ pub mod functions;
 mod handler;
 mod loader;
 mod master;
+mod report;
 pub mod requests;
 mod runner;
 mod timers;

@@ -95,7 +95,7 @@ pub fn is_trusted(state: &catalog::State, by: RoleId, task: &Task) -> bool {
 impl Job {
     fn run(&self, batch: &mut Batch<'_>) -> Result<Vec<u8>> {
         match &self.request {
-            Request::Claim(claim) => self.claim(batch, claim),
+            Request::Claim { claim, nonce } => self.claim(batch, claim, *nonce),
             Request::Run(token) => self.run_claimed(batch, *token).map(|_| vec![0xc0]),
             Request::Finish { token, result, statements } => self.finish(batch, *token, result, statements),
             _ => batch.attempt(|part| self.change(part)),
@@ -129,6 +129,10 @@ impl Job {
                 }
                 return rules::deliver(part, outgoing).map(nothing);
             }
+            Request::Unclaim { at, nonce } => {
+                let claimed = part.get(*at).and_then(|_| part.ledger.master.agenda.borrow().claimed_under(*nonce))?;
+                return claimed.into_iter().try_for_each(|token| rules::unstart(part, token)).map(nothing);
+            }
             Request::Exists(id) => return encode(&part.get(*id)?.is_some()),
             Request::Transact { at, operation, follow_ups } => {
                 let mut answer = Vec::new();
@@ -139,12 +143,14 @@ impl Job {
                 let is_new = rules::receive(part, *receipt)?;
                 return if is_new { (part.steps)(operation, &mut Vec::new()) } else { Ok(()) }.map(nothing);
             }
-            Request::Claim(_) | Request::Run(_) | Request::Finish { .. } => return Err(Error::internal("no change")),
+            Request::Claim { .. } | Request::Run(_) | Request::Finish { .. } => {
+                return Err(Error::internal("no change"));
+            }
         };
         Ok(shown::brief(&task, is_trusted(&state, by, &task)))
     }
 
-    fn claim(&self, batch: &mut Batch<'_>, claim: &Claim) -> Result<Vec<u8>> {
+    fn claim(&self, batch: &mut Batch<'_>, claim: &Claim, nonce: i64) -> Result<Vec<u8>> {
         let state = batch.ledger.state.clone();
         if !batch.ledger.master.can_write() || master::is_gone(&state, &claim.worker) {
             return Err(Error::new(Code::NotReady, "a master can not give tasks to this worker just now"));
@@ -152,7 +158,8 @@ impl Job {
         let (mut count, mut rows) = (0, Vec::new());
         while count < claim.count_max && !batch.ledger.is_full() {
             let picked = batch.pick(takes(&state, &claim.want, self.by));
-            let start = |task: Task| batch.attempt(|part| rules::start(part, &task, &claim.worker, claim.lease_ms));
+            let start =
+                |task: Task| batch.attempt(|part| rules::start(part, &task, &claim.worker, nonce, claim.lease_ms));
             let started = picked.and_then(|task| task.map(start).transpose());
             match started {
                 Ok(Some(task)) => task.write_tuple(&mut rows).map(|()| count += 1)?,

@@ -7,12 +7,14 @@
 use super::batch::{self, Batch};
 use super::handler::Ending;
 use super::master::Master;
-use crate::host::{Deadline, failpoint};
+use super::report;
+use crate::host::{Deadline, failpoint, random};
 use crate::roles::{self, Loaded};
 use crate::router::{self, submission::is_procedure};
 use catalog::State;
 use catalog::programs::HandlerKind;
 use model::Result;
+use std::cell::Cell;
 use std::rc::Rc;
 use tasks::agenda::Lane;
 use tasks::request::Request;
@@ -37,14 +39,23 @@ pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
 
 /// Runs up to this many tasks. Errors: the first that kept one from being written.
 pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> {
-    let results = batch::run(master, count, move |batch, _| run_next(batch, suspects))?;
-    let claimed: Vec<Token> = results.iter().flatten().flatten().copied().collect();
+    let tokens: Rc<[Cell<Option<Token>>]> = vec![Cell::new(None); count].into();
+    let theirs = Rc::clone(&tokens);
+    let results = batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| theirs[at].set(its)))?;
+    let mut claimed = Vec::new();
+    for (token, result) in tokens.iter().zip(&results).filter_map(|(token, result)| Some((token.get()?, result))) {
+        if result.is_ok() { claimed.push(token) } else { report::unclaim(token.id, token.nonce) }
+    }
     if !claimed.is_empty() {
         failpoint::reach("task.claimed");
-        let ask = |requests| router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS));
-        let answers = ask(claimed.iter().copied().map(Request::Run).collect())?;
-        let failed = claimed.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
-        ask(failed.map(|(token, _)| Request::Release(token)).collect())?;
+        let requests = claimed.iter().copied().map(Request::Run).collect();
+        for (token, answer) in claimed.into_iter().zip(router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS))?) {
+            match answer {
+                Err(error) if error.code.is_retryable() => report::unclaim(token.id, token.nonce),
+                Err(_) => report::post(Request::Release(token)),
+                Ok(_) => {}
+            }
+        }
     }
     results.into_iter().find_map(Result::err).map_or(Ok(()), Err)
 }
@@ -60,7 +71,7 @@ fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<Token>> {
         return ending.run(batch, |task| loaded.handle(task, None)).map(|_| None);
     }
     batch.attempt(|part| {
-        let started = rules::start(part, &task, &super::as_worker(master.node), Some(LEASE_MS))?;
+        let started = rules::start(part, &task, &super::as_worker(master.node), random::number(), Some(LEASE_MS))?;
         Ok(if is_doubtful { rules::inherit(part, &started)? } else { started }.token())
     })
 }

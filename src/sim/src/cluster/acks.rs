@@ -154,6 +154,7 @@ impl World {
             self.report.writes += u64::from(is_write);
             self.report.reads += u64::from(!is_write);
             self.promises.acknowledged.shows(key, floor, &list)?;
+            list.last().filter(|_| is_write).map_or(Ok(()), |id| self.task_is_safe(*id))?;
             if self.is_healed() && is_write {
                 self.written_since_heal.insert(key);
             }

@@ -3,7 +3,7 @@
 use super::acks::Waiting;
 use super::node::{Asker, Node, Then};
 use super::raft::Input;
-use super::store::{Change, Key};
+use super::store::{Change, Key, WriteId};
 use super::terms::{BUCKETS, KEYS};
 use super::world::World;
 use crate::catalog_machine::table;
@@ -21,15 +21,7 @@ impl World {
     pub fn client(&mut self) -> Verdict {
         let key = self.rng.range(0, KEYS);
         let now_us = self.now_us;
-        let is_awake = |node: &&Node| node.frozen_until_us <= now_us && node.process().is_some();
-        let serving: Vec<u64> = self
-            .nodes
-            .values()
-            .filter(is_awake)
-            .filter(|node| self.serves(node, key))
-            .map(|node| node.number)
-            .collect();
-        let Some(number) = self.rng.pick(&serving).copied() else {
+        let Some(number) = self.pick_server(key) else {
             self.report.refused += 1;
             return Ok(());
         };
@@ -56,12 +48,32 @@ impl World {
             });
             return self.answer_clients(number);
         }
+        self.append(number, key, id);
+        Ok(())
+    }
+
+    /// An instance that is awake and would read a key.
+    pub fn pick_server(&mut self, key: Key) -> Option<u64> {
+        let is_awake = |node: &&Node| node.frozen_until_us <= self.now_us && node.process().is_some();
+        let serving: Vec<u64> = self
+            .nodes
+            .values()
+            .filter(is_awake)
+            .filter(|node| self.serves(node, key))
+            .map(|node| node.number)
+            .collect();
+        self.rng.pick(&serving).copied()
+    }
+
+    /// Adds a write to the list of a key, to be answered when it is acknowledged.
+    pub fn append(&mut self, number: u64, key: Key, id: WriteId) {
+        let (now_us, floor) = (self.now_us, self.promises.acknowledged.floor(key));
+        let Some(process) = self.process(number) else { return };
         let (mut list, target) = (process.store.list(key).to_vec(), process.store.written() + 1);
         list.push(id);
         process.moves.wrote(key);
-        let waiting = Waiting { target, key, list, floor, is_write, since_us: now_us, step: None };
+        let waiting = Waiting { target, key, list, floor, is_write: true, since_us: now_us, step: None };
         self.write_rows(number, vec![Change::Append { key, id }], Then::Write(waiting));
-        Ok(())
     }
 
     /// Whether an instance would read a key now.

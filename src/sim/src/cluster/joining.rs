@@ -77,6 +77,7 @@ impl World {
             heard_master_us: None,
             acks: super::acks::Acks { durable: store.written(), ..Default::default() },
             moves: super::moves::Moves::default(),
+            tenant: Default::default(),
             told: BTreeMap::new(),
             was_ready: false,
             held: BTreeMap::new(),

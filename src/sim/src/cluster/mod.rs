@@ -13,6 +13,7 @@
 //! | `member` | reports, whom an instance follows, mastership and lease |
 //! | `rows`, `acks` | Tarantool's replication, and the waiting for it |
 //! | `moves` | both sides of a move of buckets |
+//! | `tasks`, `roles` | tasks and schedules; roll-outs and the seat of a role |
 //! | `joining` | the start of a process |
 //! | `store`, `journal`, `node` | Tarantool's data, its disk, the machine |
 //! | `clients`, `faults`, `recovery` | users, faults, and what is expected when it ends |
@@ -29,8 +30,10 @@ mod node;
 mod office;
 mod raft;
 mod recovery;
+mod roles;
 mod rows;
 mod store;
+mod tasks;
 mod terms;
 mod world;
 

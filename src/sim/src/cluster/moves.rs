@@ -205,7 +205,7 @@ impl World {
         if let Step::Deleted = step {
             let orders = process.moves.leaving.get(&id).map_or(vec![], |one| one.machine.deleted());
             let is_due = orders.contains(&SourceCommand::ProposeDone);
-            return if is_due { self.propose_move(number, Op::MoveDone { id }) } else { Ok(()) };
+            return if is_due { self.propose(number, Op::MoveDone { id }) } else { Ok(()) };
         }
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
         one.is_busy = false;
@@ -236,15 +236,16 @@ impl World {
                 source.into_iter().for_each(|to| self.send(number, to, Letter::AskRelease { id, finish_index }));
             }
             Some(DestinationCommand::ProposeFinish { source, destination }) => {
-                return self.propose_move(number, Op::MoveFinish { id, source, destination });
+                return self.propose(number, Op::MoveFinish { id, source, destination });
             }
-            Some(DestinationCommand::ProposeDone) => return self.propose_move(number, Op::MoveDone { id }),
+            Some(DestinationCommand::ProposeDone) => return self.propose(number, Op::MoveDone { id }),
             Some(DestinationCommand::Wipe | DestinationCommand::Store { .. }) | None => {}
         }
         Ok(())
     }
 
-    fn propose_move(&mut self, number: u64, op: Op) -> Verdict {
+    /// Sends a change to the leader that the instance knows; it may get lost.
+    pub fn propose(&mut self, number: u64, op: Op) -> Verdict {
         let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(leader) = process.raft.leader() else { return Ok(()) };

@@ -161,6 +161,7 @@ pub struct Process {
     pub heard_master_us: Option<u64>,
     pub acks: Acks,
     pub moves: Moves,
+    pub tenant: super::roles::Tenant,
     /// By instances that take themselves for the leader: the report that was told last, and the question that waits for
     /// news, since when.
     pub told: BTreeMap<u64, Observed>,

@@ -161,6 +161,7 @@ impl World {
         self.post(number, written.messages);
         for context in written.reads {
             self.round_confirmed(number, context);
+            self.seat_confirmed(number, context);
         }
         if is_news {
             self.on_change(number)?;

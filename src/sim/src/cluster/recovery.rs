@@ -24,6 +24,7 @@ impl World {
         }
         self.report.recovery_us = self.now_us - self.terms.faulty_us;
         self.check_lists()?;
+        self.check_tasks()?;
         Ok(true)
     }
 
@@ -67,6 +68,12 @@ impl World {
         }
         if leader.state.schema.pending.is_some() {
             return Some("a schema change is pending".into());
+        }
+        if self.options.has_programs && !self.are_tasks_over() {
+            return Some("tasks are not over".into());
+        }
+        if !self.is_role_at_rest(&leader.state) {
+            return Some("the role is being deployed, or does not run".into());
         }
         self.unequal()
     }

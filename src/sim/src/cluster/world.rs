@@ -7,7 +7,8 @@ use super::raft::Input;
 use super::store::{Key, Store};
 use super::terms::Terms;
 use crate::invariants::{
-    Accuracy, Acknowledged, Agreement, Commit, Durability, InSync, Liveness, OneLeader, OneMaster, OneOwner, Verdict,
+    Accuracy, Acknowledged, Agreement, Commit, Durability, InSync, Liveness, Once, OneLeader, OneMaster, OneOwner,
+    Verdict,
 };
 use crate::network::Network;
 use crate::queue::Queue;
@@ -23,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const BEAT_US: u64 = 50_000;
 /// How often the second phase looks whether the cluster has recovered.
 const PROBE_US: u64 = 200_000;
+/// How often some master has a transaction of tasks.
+const TASK_US: u64 = 10_000;
 
 /// What a run was like.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +49,8 @@ pub struct Report {
     pub wipes: u64,
     /// Moves of buckets that came to their end.
     pub moves: u64,
+    /// Tasks that are done in the end.
+    pub tasks: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +85,7 @@ pub enum Event {
     Fault,
     Client,
     Operator,
+    Task,
     Heal,
     Probe,
 }
@@ -110,6 +116,7 @@ pub struct Promises {
     pub in_sync: InSync,
     pub acknowledged: Acknowledged,
     pub accuracy: Accuracy,
+    pub once: Once,
 }
 
 pub struct World {
@@ -134,6 +141,7 @@ pub struct World {
     /// Keys of which a write was acknowledged since the faults stopped.
     pub written_since_heal: BTreeSet<Key>,
     pub healed: Option<Liveness>,
+    pub tasks: super::tasks::Tasks,
 }
 
 /// Runs a seed to its end. Errors: the first promise that was broken.
@@ -174,6 +182,7 @@ impl World {
             joined_in: BTreeMap::new(),
             written_since_heal: BTreeSet::new(),
             healed: None,
+            tasks: Default::default(),
         }
     }
 
@@ -224,6 +233,9 @@ impl World {
         }
         self.queue.schedule(self.terms.faulty_us, Event::Heal);
         [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(2_000_000, e));
+        if self.options.has_programs {
+            self.queue.schedule(2_000_000, Event::Task);
+        }
         Ok(())
     }
 
@@ -273,6 +285,10 @@ impl World {
                 }
                 return Ok(is_over);
             }
+            Event::Task => {
+                self.queue.schedule(self.now_us + self.rng.range(1, 2 * TASK_US), Event::Task);
+                self.work_on_tasks()?;
+            }
             Event::Fault | Event::Client | Event::Operator => self.again(event)?,
         }
         Ok(false)
@@ -293,6 +309,7 @@ impl World {
         match event {
             Event::Fault => self.fault(),
             Event::Client => self.client(),
+            _ if self.options.has_programs => self.operate().and_then(|()| self.deploy()),
             _ => self.operate(),
         }
     }
@@ -314,6 +331,9 @@ impl World {
         self.govern(number)?;
         self.move_on(number)?;
         self.check_masters()?;
+        if self.options.has_programs {
+            self.tend_role(number)?;
+        }
         self.begin_anew_if_possible(number)
     }
 

@@ -1,0 +1,114 @@
+//! A role with `place: one` that is deployed again and again: the catalog's roll-outs, and the lease of its seat.
+
+use super::node::{Node, Process};
+use super::raft::Input;
+use super::world::{World, text};
+use crate::invariants::Verdict;
+use crate::scenario::Defect;
+use catalog::Op;
+use catalog::op::PROGRAMS;
+use catalog::programs::{Archive, Manifest, ProgramChange, Release, RoleChange, Seat, Tenancy, Trouble};
+use model::msgpack::{write_map_len, write_str};
+
+const ROLE: &str = "only";
+const RENEW_MS: u64 = Tenancy::LEASE_MS / 8;
+
+/// What a process keeps about the seat.
+#[derive(Default)]
+pub struct Tenant {
+    tenancy: Tenancy,
+    /// The last read through Raft, and when it began.
+    read: (u64, u64),
+}
+
+impl Process {
+    fn seat(&self) -> Option<Seat> {
+        let seat = self.state.programs.roles.get(ROLE)?.seat.clone();
+        seat.filter(|seat| seat.instance == self.name && seat.incarnation == self.incarnation)
+    }
+
+    /// What the instance has to say about the roll-out.
+    fn turn(&self, fails: bool) -> Option<RoleChange> {
+        let role = self.state.programs.roles.get(ROLE)?;
+        let (rollout, instance) = (role.switching()?, self.name.clone());
+        match &rollout.turn {
+            Some((of, _)) if *of != instance => None,
+            Some(_) if fails => {
+                let trouble = Some(Trouble { step: "start".into(), error: "by chance".into() });
+                Some(RoleChange::Report { release: rollout.to.number, instance, trouble })
+            }
+            Some(_) => Some(RoleChange::Switched { rollout: rollout.id, instance }),
+            None if role.next_turn(&self.state)?.name != instance => None,
+            None => Some(RoleChange::Begin { rollout: rollout.id, instance, incarnation: self.incarnation }),
+        }
+    }
+}
+
+fn change(change: RoleChange) -> Op {
+    Op::Programs(ProgramChange::Role { name: ROLE.into(), change })
+}
+
+impl World {
+    /// The operator deploys a version, or takes one back.
+    pub fn deploy(&mut self) -> Verdict {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        let Some(process) = self.process(leader).filter(|process| process.state.format >= PROGRAMS) else {
+            return Ok(());
+        };
+        let (at, digest) = (process.name.clone(), process.state.version);
+        if self.rng.chance(1, 4) {
+            return self.propose(leader, change(RoleChange::Rollback { down: false, at }));
+        }
+        let mut yaml = Vec::new();
+        write_map_len(&mut yaml, 3);
+        ["name", ROLE, "place", "one", "version", &digest.to_string()]
+            .iter()
+            .for_each(|word| write_str(&mut yaml, word));
+        let (manifest, archive) = (Manifest::read(&yaml, 0).map_err(text)?, Archive { digest, pieces: 1 });
+        let release = Box::new(Release { number: 0, manifest, archive, migrations: Vec::new() });
+        self.propose(leader, Op::Programs(ProgramChange::Upload { digest, at: 0, bytes: yaml.into() }))?;
+        self.propose(leader, change(RoleChange::Deploy { release, settle_ms: 0 }))
+    }
+
+    /// An instance takes its turn, and renews its lease.
+    pub fn tend_role(&mut self, number: u64) -> Verdict {
+        let (now_ms, fails, context) = (self.clock_of(number) / 1_000, self.rng.chance(1, 30), self.calls + 1);
+        self.calls = context;
+        let Some(process) = self.process(number) else { return Ok(()) };
+        let turn = process.turn(fails);
+        if process.seat().is_some() && now_ms >= process.tenant.read.1 + RENEW_MS {
+            process.tenant.read = (context, now_ms);
+            self.put(number, Input::Read(context))?;
+        }
+        turn.map_or(Ok(()), |turn| self.propose(number, change(turn)))?;
+        match self.holders()[..] {
+            [first, second, ..] => {
+                Err(format!("one_holder: i{first} and i{second} both run a role that is to run once"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A read through Raft has ended.
+    pub fn seat_confirmed(&mut self, number: u64, context: u64) {
+        let (now_ms, is_hasty) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SitsAtOnce));
+        let Some(process) = self.process(number).filter(|process| process.tenant.read.0 == context) else { return };
+        let (Some(seat), Tenant { tenancy, read }) = (process.seat(), &mut process.tenant) else { return };
+        tenancy.confirm(&seat, read.1, now_ms);
+        if is_hasty {
+            tenancy.from_ms = 0;
+        }
+    }
+
+    fn holders(&self) -> Vec<u64> {
+        let holds =
+            |node: &&Node| node.process().is_some_and(|it| it.tenant.tenancy.holds(self.clock_of(node.number) / 1_000));
+        self.nodes.values().filter(holds).map(|node| node.number).collect()
+    }
+
+    /// Whether no roll-out is under way, and the role runs if it has a version.
+    pub fn is_role_at_rest(&self, state: &catalog::State) -> bool {
+        let role = state.programs.roles.get(ROLE);
+        role.is_none_or(|role| role.rollout.is_none() && self.holders().len() == usize::from(role.current.is_some()))
+    }
+}

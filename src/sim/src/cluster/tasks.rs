@@ -1,0 +1,279 @@
+//! Tasks, follow-ups and schedules, by the rules of the crate `tasks`.
+//!
+//! A transaction is one more write in the list of its key, and the world keeps what the key's rows are after it. So
+//! replication, changes of master and moves treat tasks as they treat all writes.
+
+use super::store::{Key, WriteId};
+use super::terms::KEYS;
+use super::world::{World, text};
+use crate::invariants::Verdict;
+use crate::invariants::once::Effect;
+use crate::scenario::Defect;
+use consensus::Rng;
+use model::{Code, Error, ReplicasetName, Result};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use tasks::rules::{self, Store};
+use tasks::schedule::{Missed, Plan, Timing};
+use tasks::{Home, Id, MS, Policy, SECOND, Schedule, State, Submission, Task, Worker};
+
+/// The handlers: one transaction that follows up, its follow-up, one that workers claim, and that of schedules.
+const CAUSE: &str = "cause";
+const FOLLOW_UP: &str = "follow-up";
+const CLAIMED: &str = "claimed";
+const TICK: &str = "tick";
+const LEASE_MS: u64 = 700;
+const PERIOD_MS: u64 = 1_500;
+
+/// All that belongs to a key.
+#[derive(Clone, Default)]
+struct Desk {
+    rows: BTreeMap<Id, Rc<Task>>,
+    effects: Vec<Effect>,
+    written_on: Option<ReplicasetName>,
+}
+
+/// What may be done once a transaction is acknowledged.
+#[derive(Clone)]
+enum Next {
+    Answer(Id),
+    Finish(Rc<Task>),
+    Deliver(Rc<Task>),
+    Unlink(Id),
+}
+
+#[derive(Default)]
+pub struct Tasks {
+    desks: BTreeMap<WriteId, Rc<Desk>>,
+    unacknowledged: BTreeMap<WriteId, Vec<Next>>,
+    /// Requests on their way to the masters of keys.
+    requests: BTreeMap<Key, Vec<Next>>,
+    /// By the ids of follow-ups.
+    causes: BTreeMap<Id, Id>,
+}
+
+struct Transaction {
+    key: Key,
+    desk: Desk,
+    now_us: i64,
+    rng: Rng,
+    defect: Option<Defect>,
+    has_written: bool,
+    /// What a defect commits by itself.
+    first_half: Option<Desk>,
+    next: Vec<Next>,
+}
+
+impl Store for Transaction {
+    fn now_us(&self) -> i64 {
+        self.now_us
+    }
+
+    fn random(&mut self) -> i64 {
+        self.rng.draw() as i64
+    }
+
+    fn get(&mut self, id: Id) -> Result<Option<Task>> {
+        let row = || self.desk.rows.get(&id).map(|task| Task::clone(task));
+        (id.home as Key == self.key).then(row).ok_or_else(|| Error::new(Code::WrongBucket, "another key"))
+    }
+
+    fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
+        if let (Some(Defect::EndsApart), Some(State::Done)) | (Some(Defect::FiresApart), Some(State::Cursor)) =
+            (self.defect, new.map(|new| new.state))
+        {
+            self.first_half = Some(self.desk.clone());
+        }
+        old.and_then(|old| self.desk.rows.remove(&old.id()));
+        self.desk.rows.extend(new.map(|new| (new.id(), Rc::new(new.clone()))));
+        self.has_written = true;
+        Ok(())
+    }
+
+    fn admit(&mut self, _: &Task) -> Result<i64> {
+        Ok(self.now_us)
+    }
+}
+
+fn home(key: Key) -> Option<Home> {
+    Some(Home { hash: key, scope: key })
+}
+
+impl Transaction {
+    fn new_task(&mut self, name: &str, key: Key, idempotency_key: Option<u64>) -> Task {
+        let policy = Policy { at_most_once: idempotency_key.map(|number| number % 3 == 1), ..Policy::default() };
+        let idempotency_key = idempotency_key.map(|number| number.to_string());
+        let submission = Submission { task: name.into(), idempotency_key, ..Submission::default() };
+        submission.into_task(&policy, home(key), 1, self.now_us, [0, self.random()])
+    }
+
+    /// A client submits a task, or one of its last ones again.
+    fn submit(&mut self, newest: u64) -> Result<()> {
+        let number = newest.saturating_sub(self.rng.range(0, 6));
+        let task = self.new_task(if number.is_multiple_of(3) { CAUSE } else { CLAIMED }, self.key, Some(number));
+        rules::submit(self, &task).map(|task| self.next.push(Next::Answer(task.id())))
+    }
+
+    fn fire(&mut self) -> Result<()> {
+        let submission = Submission { task: TICK.into(), ..Submission::default() };
+        let timing = Timing::Every { interval_ms: PERIOD_MS };
+        let schedule = Schedule { submission, timing, missed: Missed::All, overlap: true, owner: 1, since_us: 0 };
+        Plan::new(TICK, schedule.into(), home(self.key))?.fire(self, &Policy::default()).map(drop)
+    }
+
+    /// The master does what is due for one row.
+    fn attend(&mut self, task: Rc<Task>, causes: &mut BTreeMap<Id, Id>) -> Result<()> {
+        match (task.state, task.name.as_str()) {
+            (State::Outgoing, _) => self.next.push(Next::Deliver(task)),
+            (State::Waiting, CLAIMED) => {
+                let (worker, nonce) = (Worker { name: "w".into(), incarnation: None }, self.random());
+                let started = rules::start(self, &task, &worker, nonce, Some(LEASE_MS))?;
+                self.next.push(Next::Finish(started.into()));
+            }
+            (State::Waiting, name) => {
+                self.desk.effects.extend(causes.get(&task.id()).map(|cause| (*cause, true)));
+                if name == CAUSE {
+                    let target = self.rng.range(0, KEYS);
+                    let follow_up = self.new_task(FOLLOW_UP, target, None);
+                    causes.insert(follow_up.id(), task.id());
+                    self.desk.effects.push((task.id(), false));
+                    rules::follow_up(self, task.id(), &follow_up)?;
+                    let outgoing = self.desk.rows.values().find(|row| row.link() == Some(follow_up.id()));
+                    self.next.extend(outgoing.cloned().map(Next::Deliver));
+                }
+                rules::complete(self, &task, rules::unclaimed(&task), vec![0xc0])?;
+            }
+            _ => _ = rules::age(self, Task::clone(&task))?,
+        }
+        Ok(())
+    }
+}
+
+fn is_open(task: &&Rc<Task>) -> bool {
+    !task.state.is_over() && task.state != State::Cursor
+}
+
+impl World {
+    fn desk(&self, number: u64, key: Key) -> Option<&Rc<Desk>> {
+        self.nodes.get(&number)?.process()?.store.list(key).iter().rev().find_map(|id| self.tasks.desks.get(id))
+    }
+
+    /// The master of some key runs one transaction.
+    pub fn work_on_tasks(&mut self) -> Verdict {
+        let key = self.rng.range(0, KEYS);
+        let Some(number) = self.pick_server(key) else { return Ok(()) };
+        let writes =
+            self.process(number).filter(|process| process.permits(key).1 && process.acks.rules.are_enough(true));
+        let Some(replicaset) = writes.and_then(|process| Some(process.record()?.replicaset.clone())) else {
+            return Ok(());
+        };
+        let (mut desk, defect) =
+            (self.desk(number, key).map(|desk| Desk::clone(desk)).unwrap_or_default(), self.options.defect);
+        if desk.written_on.replace(replicaset.clone()) != Some(replicaset) && defect == Some(Defect::ForgetsKeys) {
+            desk.rows.retain(|_, task| task.digest.is_none() || !task.state.is_over());
+        }
+        // Times of day differ between machines, and are set back and forth.
+        let now_us = self.now_us as i64 + ((number + self.now_us / 4_000_000) % 4) as i64 * SECOND;
+        let rng = Rng::new(self.rng.draw());
+        let mut tx = Transaction { key, desk, now_us, rng, defect, has_written: false, first_half: None, next: vec![] };
+        match self.rng.range(if self.is_healed() { 2 } else { 0 }, 8) {
+            0 => tx.submit(self.now_us / 500_000).map_err(text)?,
+            1 => tx.fire().map_err(text)?,
+            2..=4 => self.take_request(&mut tx)?,
+            _ => {
+                let open: Vec<Rc<Task>> = tx.desk.rows.values().filter(is_open).cloned().collect();
+                self.rng
+                    .pick(&open)
+                    .map_or(Ok(()), |task| tx.attend(task.clone(), &mut self.tasks.causes))
+                    .map_err(text)?;
+            }
+        }
+        self.commit(number, tx)
+    }
+
+    /// Requests overtake one another, and some come twice.
+    fn take_request(&mut self, tx: &mut Transaction) -> Verdict {
+        let Some(requests) = self.tasks.requests.get_mut(&tx.key).filter(|all| !all.is_empty()) else { return Ok(()) };
+        let at = self.rng.range(0, requests.len() as u64) as usize;
+        match if self.rng.chance(1, 8) { requests[at].clone() } else { requests.swap_remove(at) } {
+            Next::Deliver(row) => rules::deliver(tx, &row).map(|()| tx.next.push(Next::Unlink(row.id()))).map_err(text),
+            Next::Unlink(id) => rules::unlink(tx, id).map_err(text),
+            Next::Finish(claimed) => {
+                let row = match claimed.token() {
+                    Some(token) if tx.defect != Some(Defect::IgnoresTokens) => rules::holder(tx, token),
+                    _ => rules::find(tx, claimed.id()),
+                };
+                let Some(row) = row.ok().filter(|row| row.state != State::Done) else { return Ok(()) };
+                self.promises.once.finish(&claimed, &row)?;
+                tx.desk.effects.push((row.id(), false));
+                rules::complete(tx, &row, row.clone(), vec![0xc0]).map(drop).map_err(text)
+            }
+            Next::Answer(_) => Ok(()),
+        }
+    }
+
+    fn commit(&mut self, number: u64, mut tx: Transaction) -> Verdict {
+        if !tx.has_written && tx.next.is_empty() {
+            return Ok(());
+        }
+        for desk in tx.first_half.into_iter().chain([tx.desk]) {
+            self.calls += 1;
+            self.tasks.desks.insert(self.calls, Rc::new(desk));
+            self.append(number, tx.key, self.calls);
+        }
+        let is_early = |next: &mut Next| {
+            matches!(
+                (tx.defect, next),
+                (Some(Defect::RunsEarly), Next::Finish(_)) | (Some(Defect::SendsEarly), Next::Deliver(_))
+            )
+        };
+        tx.next.extract_if(.., is_early).try_for_each(|next| self.go_on_with(next))?;
+        self.tasks.unacknowledged.insert(self.calls, tx.next);
+        Ok(())
+    }
+
+    /// A write is on all members in sync.
+    pub fn task_is_safe(&mut self, id: WriteId) -> Verdict {
+        self.tasks.unacknowledged.remove(&id).into_iter().flatten().try_for_each(|next| self.go_on_with(next))
+    }
+
+    fn go_on_with(&mut self, next: Next) -> Verdict {
+        let to = match &next {
+            Next::Answer(id) => {
+                self.promises.once.accept(*id);
+                return Ok(());
+            }
+            Next::Finish(task) => self.promises.once.begin(task).map(|()| task.id())?,
+            Next::Deliver(outgoing) => outgoing.link().ok_or("a follow-up has no destination")?,
+            Next::Unlink(id) => *id,
+        };
+        self.tasks.requests.entry(to.home as Key).or_default().push(next);
+        Ok(())
+    }
+
+    /// What the masters have for all keys; None while one has no master.
+    fn desks(&self) -> Option<Vec<Rc<Desk>>> {
+        let master = |key| self.nodes.values().find(|node| self.serves(node, key));
+        (0..KEYS).map(|key| Some(self.desk(master(key)?.number, key).cloned().unwrap_or_default())).collect()
+    }
+
+    pub fn are_tasks_over(&self) -> bool {
+        let is_idle = |desk: &Rc<Desk>| !desk.rows.values().any(|task| is_open(&task));
+        self.tasks.requests.values().all(Vec::is_empty) && self.desks().is_some_and(|desks| desks.iter().all(is_idle))
+    }
+
+    /// The last look at tasks.
+    pub fn check_tasks(&mut self) -> Verdict {
+        let desks = self.desks().unwrap_or_default();
+        for desk in &desks {
+            let ticks = desk.rows.values().filter(|task| task.name == TICK);
+            let periods: Vec<&str> = ticks.clone().filter_map(|task| task.idempotency_key.as_deref()).collect();
+            let last_us = ticks.clone().find(|task| task.state == State::Cursor).map_or(0, |cursor| cursor.at_us);
+            self.promises.once.fired(&periods, (last_us / (PERIOD_MS as i64 * MS)) as usize)?;
+        }
+        let rows: Vec<&Task> = desks.iter().flat_map(|desk| desk.rows.values()).map(Rc::as_ref).collect();
+        let effects: Vec<Effect> = desks.iter().flat_map(|desk| desk.effects.clone()).collect();
+        self.report.tasks = rows.iter().filter(|task| task.state == State::Done).count() as u64;
+        self.promises.once.settle(&rows, &effects, |task| task.name == CAUSE)
+    }
+}

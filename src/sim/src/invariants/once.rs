@@ -1,0 +1,75 @@
+//! Tasks and schedules: each effect is there once and none is missing, what runs at most once begins once, and each period
+//! has one task.
+
+use super::Verdict;
+use std::collections::{BTreeMap, BTreeSet};
+use tasks::{Id, State, Task};
+
+/// What a handler leaves: the task that a client submitted, and whether this is its follow-up.
+pub type Effect = (Id, bool);
+
+#[derive(Debug, Default)]
+pub struct Once {
+    accepted: BTreeSet<Id>,
+    begun: BTreeSet<Id>,
+}
+
+impl Once {
+    /// A client was told that its task is there.
+    pub fn accept(&mut self, id: Id) {
+        self.accepted.insert(id);
+    }
+
+    /// A worker begins a task.
+    pub fn begin(&mut self, task: &Task) -> Verdict {
+        match task.at_most_once && !self.begun.insert(task.id()) {
+            true => Err(format!("once: task {} runs at most once, and has begun twice", task.id())),
+            false => Ok(()),
+        }
+    }
+
+    /// A worker ends the attempt that it claimed, in this row.
+    pub fn finish(&self, claimed: &Task, row: &Task) -> Verdict {
+        match claimed.attempt == row.attempt {
+            true => Ok(()),
+            false => {
+                Err(format!("once: attempt {} has ended task {} in attempt {}", claimed.attempt, row.id(), row.attempt))
+            }
+        }
+    }
+
+    /// All rows and effects, when every task is over. `follows_up` says which tasks submit one.
+    pub fn settle(&self, rows: &[&Task], effects: &[Effect], follows_up: impl Fn(&Task) -> bool) -> Verdict {
+        let mut counts = BTreeMap::<Effect, i32>::new();
+        effects.iter().for_each(|effect| *counts.entry(*effect).or_default() += 1);
+        for task in rows.iter().filter(|task| task.state == State::Done && task.digest.is_some()) {
+            *counts.entry((task.id(), false)).or_default() -= 1;
+            *counts.entry((task.id(), true)).or_default() -= i32::from(follows_up(task));
+        }
+        if let Some((effect, surplus)) = counts.iter().find(|(_, surplus)| **surplus != 0) {
+            return Err(format!("once: effect {effect:?} is there {surplus} times too often"));
+        }
+        let known: BTreeSet<Id> = rows.iter().map(|task| task.id()).collect();
+        self.accepted.difference(&known).next().map_or(Ok(()), |id| Err(format!("once: task {id} is gone")))
+    }
+
+    /// The periods that a schedule's tasks name, and how many have passed by its cursor.
+    pub fn fired(&self, periods: &[&str], passed: usize) -> Verdict {
+        match periods.len() == passed && periods.iter().collect::<BTreeSet<_>>().len() == passed {
+            true => Ok(()),
+            false => Err(format!("once: {passed} periods have the tasks {periods:?}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn effects_that_are_missing_or_doubled_are_noticed() {
+        let done = Task { state: State::Done, digest: Some(1), ..Task::default() };
+        let settles = |count| Once::default().settle(&[&done], &vec![(done.id(), false); count], |_| false).is_ok();
+        assert_eq!([0, 1, 2].map(settles), [false, true, false]);
+    }
+}

@@ -1,0 +1,64 @@
+//! Which task comes next.
+
+use crate::{BUCKETS, Master};
+use proptest::prelude::*;
+use serde_json::json;
+use tasks::rules::{self, Interruption};
+use tasks::{Agenda, Queue, State};
+
+#[test]
+fn queues_share_by_their_weights_and_save_up_nothing_while_idle() {
+    let mut master = Master::new();
+    master.agenda.configure(&[("heavy".into(), Queue { weight: 3, ..Queue::default() })].into());
+    let fill = |master: &mut Master, queue| (0..300).for_each(|key| _ = master.submit(key, json!({"queue": queue})));
+    fill(&mut master, "light");
+    (0..100).for_each(|_| _ = master.next());
+    fill(&mut master, "heavy");
+    let heavy = (0..200).filter(|_| master.next().unwrap().queue() == "heavy").count();
+    assert!((149..=151).contains(&heavy), "{heavy}");
+}
+
+#[test]
+fn a_clock_that_is_set_back_changes_no_order() {
+    let mut master = Master::new();
+    let first = master.submit(1, json!({})).unwrap();
+    (master.now_us, master.agenda) = (0, Agenda::new(BUCKETS));
+    master.read_all();
+    let second = master.submit(1, json!({})).unwrap();
+    assert!(master.agenda.is_inherited(&first) && !master.agenda.is_inherited(&second));
+    assert_eq!([master.next(), master.next()], [Some(first), Some(second)]);
+}
+
+/// What the agenda knows; it is used up by that.
+fn contents(master: &mut Master) -> impl std::fmt::Debug + PartialEq + use<> {
+    master.read_all();
+    let mut offered: Vec<_> = std::iter::from_fn(|| master.next()).map(|task| task.id()).collect();
+    offered.dedup();
+    let Agenda { timers, history, .. } = &mut master.agenda;
+    (offered, timers.take(i64::MAX, usize::MAX), history.take(i64::MAX, usize::MAX), master.agenda.bytes())
+}
+
+proptest! {
+    #[test]
+    fn rows_that_change_while_buckets_come_and_go_leave_the_agenda_of_a_new_master(steps: Vec<(u8, u8)>) {
+        let mut master = Master::new();
+        for (kind, number) in steps {
+            let task = master.rows.values().cycle().nth(number.into()).cloned();
+            match (kind % 10, task) {
+                (0, _) => _ = master.agenda.own(|bucket| number >> bucket & 1 == 1),
+                (1..=3, _) => _ = master.read_one(),
+                (4, Some(task)) if task.state == State::Waiting => _ = master.start(&task),
+                (5, Some(task)) if task.state == State::Running => {
+                    rules::interrupt(&mut master, &task, Interruption::Released).unwrap();
+                }
+                (6, Some(task)) => _ = rules::cancel(&mut master, task),
+                (7, Some(task)) => _ = rules::retry(&mut master, &task),
+                (8, _) => _ = master.submit(number.into(), json!({"delay": 5, "expires": 5})),
+                _ => _ = master.submit(number.into(), json!({"priority": number % 3})),
+            }
+        }
+        let kept = contents(&mut master);
+        master.agenda = Agenda::new(BUCKETS);
+        prop_assert_eq!(kept, contents(&mut master));
+    }
+}

@@ -1,0 +1,176 @@
+//! The rules, the agenda and schedules, on a master in memory.
+
+mod agenda;
+mod schedules;
+
+use model::{Code, Result};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tasks::rules::{self, Failure, Interruption, Store};
+use tasks::{Agenda, Home, Id, Policy, SECOND, State, Submission, Task, Worker};
+
+const BUCKETS: u32 = 4;
+
+/// Every write is acknowledged at once.
+struct Master {
+    rows: BTreeMap<Id, Task>,
+    agenda: Agenda,
+    now_us: i64,
+    random: i64,
+}
+
+impl Store for Master {
+    fn now_us(&self) -> i64 {
+        self.now_us
+    }
+
+    fn random(&mut self) -> i64 {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        self.random
+    }
+
+    fn get(&mut self, id: Id) -> Result<Option<Task>> {
+        Ok(self.rows.get(&id).cloned())
+    }
+
+    fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
+        assert_eq!(self.rows.remove(&old.or(new).unwrap().id()).as_ref(), old);
+        self.agenda.change(old, new);
+        if let Some(new) = new {
+            let mut tuple = Vec::new();
+            new.write_tuple(&mut tuple)?;
+            self.rows.insert(new.id(), Task::from_tuple(&tuple)?);
+            if new.state == State::Waiting && new.at_us == 0 {
+                self.agenda.offer(new);
+            }
+        }
+        Ok(())
+    }
+
+    fn admit(&mut self, task: &Task) -> Result<i64> {
+        self.agenda.admit(task, 0, self.now_us)
+    }
+}
+
+impl Master {
+    fn new() -> Master {
+        let mut master = Master { rows: BTreeMap::new(), agenda: Agenda::new(BUCKETS), now_us: SECOND, random: 1 };
+        master.read_all();
+        master
+    }
+
+    /// Reads one more row into the agenda; false when there are none.
+    fn read_one(&mut self) -> bool {
+        let Some((bucket, behind)) = self.agenda.next_unread() else { return false };
+        let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
+        self.agenda.load(bucket, row);
+        row.filter(|task| task.state == State::Waiting && task.at_us == 0).inspect(|task| self.agenda.offer(task));
+        true
+    }
+
+    fn read_all(&mut self) {
+        self.agenda.own(|_| true);
+        while self.read_one() {}
+    }
+
+    fn submit(&mut self, key: u64, mut options: Value) -> Result<Task, Code> {
+        options["task"] = "t".into();
+        let (submission, random) = (Submission::read(&packed(&options)).unwrap(), [0, self.random()]);
+        let task =
+            submission.into_task(&Policy::default(), Some(Home { hash: key, scope: key }), 1, self.now_us, random);
+        rules::submit(self, &task).map_err(|error| error.code)
+    }
+
+    fn start(&mut self, task: &Task) -> Task {
+        let nonce = self.random();
+        rules::start(self, task, &Worker { name: "i1".into(), incarnation: Some(1) }, nonce, None).unwrap()
+    }
+
+    fn complete(&mut self, task: &Task) -> Task {
+        rules::complete(self, task, rules::unclaimed(task), vec![0xc0]).unwrap()
+    }
+
+    fn next(&mut self) -> Option<Task> {
+        let mut offers = std::iter::from_fn(|| self.agenda.pick(|_, _| true, |_| 0));
+        offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.holds_for(task)).cloned())
+    }
+
+    /// Whether a row outlasts this many more seconds.
+    fn keeps(&mut self, task: &Task, seconds: i64) -> bool {
+        self.now_us += seconds * SECOND;
+        rules::age(self, self.rows[&task.id()].clone()).unwrap().is_some()
+    }
+}
+
+fn packed(value: &Value) -> Vec<u8> {
+    rmp_serde::to_vec(value).unwrap()
+}
+
+#[test]
+fn the_table_has_a_column_for_each_field_of_a_row() {
+    let mut tuple = Vec::new();
+    Task::default().write_tuple(&mut tuple).unwrap();
+    let columns = tasks::table::definition("default".into()).columns;
+    assert_eq!(model::options::items(&tuple).unwrap().len(), 1 + columns.len());
+}
+
+#[test]
+fn ten_attempts_are_from_a_second_to_an_hour_apart_and_the_dead_are_kept_for_a_week() {
+    let mut master = Master::new();
+    let (mut task, mut pauses) = (master.submit(1, json!({})).unwrap(), Vec::new());
+    while task.state == State::Waiting {
+        pauses.push((task.at_us - master.now_us) / SECOND);
+        task = rules::fail(&mut master, &task, rules::unclaimed(&task), &Failure::default()).unwrap();
+    }
+    assert_eq!((task.state, task.attempt, pauses[1]), (State::Dead, 10, 1));
+    assert!(pauses.is_sorted() && (2_880..=3_600).contains(&pauses[9]), "{pauses:?}");
+    assert!(master.keeps(&task, 7 * 86_400 - 1) && !master.keeps(&task, 1));
+}
+
+#[test]
+fn an_idempotency_key_is_remembered_for_a_day_after_the_end_and_is_no_history() {
+    let mut master = Master::new();
+    let task = master.submit(1, json!({"idempotency_key": "k", "args": [1]})).unwrap();
+    assert!(master.keeps(&task, 100 * 86_400));
+    let done = master.complete(&task);
+    assert!(master.keeps(&task, 86_399) && master.agenda.history.count() == 0);
+    assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": [1.0]})), Ok(done));
+    assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": ["1"]})), Err(Code::IdempotencyMismatch));
+    assert!(!master.keeps(&task, 1));
+}
+
+#[test]
+fn a_task_that_loses_its_instance_runs_alone_the_third_time_and_is_buried_then() {
+    let mut master = Master::new();
+    let mut task = master.submit(1, json!({"attempts": 1})).unwrap();
+    for is_suspect in [false, false, true] {
+        assert_eq!((task.state, task.is_suspect()), (State::Waiting, is_suspect));
+        let started = master.start(&task);
+        task = rules::interrupt(&mut master, &started, Interruption::WorkerGone).unwrap();
+    }
+    assert_eq!((task.state, task.token()), (State::Dead, None));
+}
+
+#[test]
+fn a_claim_that_reached_no_worker_is_taken_back_without_a_trace() {
+    let mut master = Master::new();
+    let task = master.submit(1, json!({"semantics": "at_most_once"})).unwrap();
+    let token = master.start(&task).token().unwrap();
+    assert_eq!(master.agenda.claimed_under(token.nonce), Ok(vec![token]));
+    rules::unstart(&mut master, token).unwrap();
+    assert_eq!(master.next(), Some(task));
+}
+
+#[test]
+fn a_follow_up_is_not_forgotten_while_it_may_be_delivered_again() {
+    let mut master = Master::new();
+    let outgoing = Task { state: State::Outgoing, ..Task::default() }.with_link(Some(Id { home: 1, number: 2 }));
+    rules::deliver(&mut master, &outgoing).unwrap();
+    let task = master.next().unwrap();
+    master.complete(&task);
+    assert!(master.keeps(&task, 100 * 86_400) && master.agenda.history.count() == 0);
+    rules::deliver(&mut master, &outgoing).unwrap();
+    assert_eq!(master.next(), None);
+    rules::unlink(&mut master, task.id()).unwrap();
+    assert_eq!(master.agenda.history.count(), 1);
+}

@@ -36,7 +36,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;;
 
 .PHONY: help deps deps-tests build first-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance functions verify fix bench tpch chaos fuzz fuzz-decoders clean
+	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders clean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -153,6 +153,7 @@ fix: ## format, and apply the lints that can be applied
 bench: build ## measure, and write build/bench.md
 	cd $(ROOT) && cargo build --release --workspace --bins
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench --out $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_tasks | tee -a $(BUILD)/bench.md
 
 # The scale of `make tpch`: 1 is six million lines of orders.
 SF ?= 1
@@ -168,6 +169,9 @@ FUZZ ?=
 chaos: build ## faults under load for MINUTES, judged; then how long writes take to go on after a fault
 	cd $(ROOT)/test/cluster && $(PYTHON) -m chaos --minutes $(MINUTES) $(CHAOS)
 	cd $(ROOT)/test/cluster && $(PYTHON) -m recovery
+
+ledger: build ## 100,000 tasks under faults; each effect is counted
+	cd $(ROOT)/test/cluster && $(PYTHON) -m ledger
 
 fuzz: build ## statements that nobody would write, for MINUTES
 	cd $(ROOT)/test/cluster && $(PYTHON) -m fuzz --minutes $(MINUTES) $(FUZZ)

@@ -2,6 +2,7 @@
 
 import os
 
+import ledger
 import network
 import pytest
 from chaos import FLOOR, run, until
@@ -26,3 +27,7 @@ def test_nothing_acknowledged_is_lost_when_the_network_parts(tmp_path):
     if reason:
         pytest.skip(reason)
     check(run(tmp_path, until(SECONDS), seed=2, with_network=True), SECONDS)
+
+
+def test_each_task_has_its_effects_once_under_all_faults(tmp_path):
+    print(ledger.run(tmp_path, tasks=1000, seed=1, rate=500))

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from harness import ROOT, environment
 
-LIBRARIES = ["picodata/core.so", "picodata.so", "picodata/crud.so", "picodata/peer.so"]
+LIBRARIES = ["picodata.so", *(f"picodata/{name}.so" for name in ("core", "crud", "peer", "role", "schedule", "task"))]
 
 
 def tarantool(code, folder, **variables):

@@ -7,6 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import tarantool
 from harness import wait_until
 from programs import CRASH, Client, deploy, ended, in_state, keys_on, notes, refusal, run, submit, wait_idle
 from workers import Worker
@@ -260,3 +261,31 @@ def test_a_task_that_ends_its_process_is_buried_and_no_other(workshop, part):
         assert total(db) == 39
     assert collections.Counter(task["state"] for task in tasks) == {"done": 39, "dead": 1}
     assert "ended or hung its process" in tasks[20]["error"] and 1 < len(statuses) <= 3
+
+
+def test_a_start_that_ends_each_process_leaves_time_to_mend_it(workshop):
+    cluster = workshop.cluster(1).start()
+    db, code = cluster[0], f"function role.start(config) if config.is_bad then {CRASH} end end"
+    deploy(db, "r", code, config={"is_bad": {"type": "boolean", "default": False}})
+    with restarting(cluster):
+        with pytest.raises(tarantool.error.NetworkError):
+            Client(db).call("role.configure", "r", {"is_bad": True})
+        wait_until(lambda: Client(db).call("role.status", "r")["state"] == "unhealthy", "the role to be held back")
+        assert Client(db).call("role.configure", "r", {"is_bad": False})["state"] == "healthy"
+
+
+def test_follow_ups_that_fill_the_memory_of_tasks_still_arrive(workshop):
+    db = workshop.cluster(1, memtx_memory=100 << 20).start()[0]
+    code = """function role.tasks.large() note(1) end
+    function role.tasks.cause(tx) tx.submit{task = 'w.large', queue = 'narrow', args = {('x'):rep(100000)}} end"""
+    deploy(db, "w", code)
+    db.call("set_setting", "task_memory_percent", 1)
+    db.call("task.set_queue", "narrow", {"waiting_max": 1})
+    for queue in ("narrow", "default"):
+        db.call("task.pause", queue)
+    causes = [submit(db, "w.cause", attempts=1) for _ in range(18)]
+    db.call("task.resume", "default")
+    ended(db, causes[12])
+    db.call("task.set_queue", "narrow", {"waiting_max": 100})
+    db.call("task.resume", "narrow")
+    wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)

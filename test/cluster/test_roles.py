@@ -306,3 +306,83 @@ def test_a_migration_that_fails_undoes_this_deploy_and_nothing_older(db):
     assert [column["name"] for column in db.call("sql", "SELECT * FROM u_old")["metadata"]] == ["id", "kept"]
     with pytest.raises(tarantool.error.DatabaseError):
         db.connection.call("u.who")
+
+
+def test_a_migration_changes_more_rows_than_one_write_takes(db):
+    text = "CREATE TABLE many (id INT PRIMARY KEY); INSERT INTO many SELECT * FROM generate_series(1, 60000)"
+    deploy(db, "many", more={"migrations/1.sql": text})
+    assert db.call("crud.len", "many") == 60000
+
+
+@pytest.mark.parametrize("up", ["SELECT 1; {fail}; {change}", "{change}; {fail}"])
+def test_half_a_file_is_undone_only_as_far_as_it_ran(db, up):
+    db.sql("DROP TABLE IF EXISTS prices; CREATE TABLE prices (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON prices (v)")
+    db.sql("INSERT INTO prices VALUES (1, 500)")
+    up = up.format(fail="CREATE INDEX by_v ON prices (v)", change="UPDATE prices SET v = v * 100")
+    text = up + ";\n-- Down Migration\nUPDATE prices SET v = v / 100; DROP INDEX by_v"
+    refusal("ROLE_FAILED", deploy, db, "half", more={"migrations/1.sql": text})
+    assert db.sql("SELECT v FROM prices") == [[500]]
+    db.sql("DROP INDEX by_v")
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "code", "words"),
+    [
+        ("1_down.sql", "SELECT 1", "CONFIG", "NAME.down.sql"),
+        ("1.sql", "SELECT 1;\n-- down: undo it\nSELECT 2", "CONFIG", "`-- down` alone"),
+        ("1.sql", "CREATE TABLE drawn (id SERIAL PRIMARY KEY, v INT); INSERT INTO drawn (v) VALUES (1)", "ROLE_FAILED", "give the keys"),
+        ("1.sql", "INSERT INTO t VALUES (-1, 1), (-1, 1)", "ROLE_FAILED", "may stay so"),
+    ],
+)
+def test_a_migration_that_could_do_harm_says_so(db, file, text, code, words):
+    assert words in refusal(code, deploy, db, "risky", more={f"migrations/{file}": text})
+
+
+def test_a_file_that_went_down_half_way_does_not_count_as_migrated(db):
+    more = {"migrations/1.sql": "CREATE TABLE torn (id INT PRIMARY KEY);\n-- down\nDROP TABLE torn; DELETE FROM torn"}
+    deploy(db, "torn")
+    deploy(db, "torn", version="2", more=more)
+    refusal("ROLE_FAILED", db.call, "role.rollback", "torn", {"down": True})
+    assert "only in part" in refusal("ALREADY_EXISTS", deploy, db, "torn", version="2", more=more)
+
+
+def test_global_functions_keep_working_beside_a_role_of_their_name(cluster, db):
+    for instance in cluster:
+        instance.eval("rawset(_G, 'legacy', {one = function() return 1 end})")
+    deploy(db, "legacy", WHO)
+    assert db.call("call", "t", 1, "read", "legacy.one") == 1
+
+
+def test_a_rollback_fires_no_period_again(db):
+    code, schedule = "function role.tasks.a() end", {"task": "back.a", "every": 0.05, "missed": "all", "overlap": True}
+    text = "SELECT count(*), count(DISTINCT idempotency_key) FROM _pico_task WHERE task = 'back.a'"
+    deploy(db, "back", code, schedules={"s": schedule})
+    wait_until(lambda: db.sql(text)[0][0] > 2, "some periods")
+    deploy(db, "back", code, "2")
+    before = db.sql(text)[0][0]
+    db.call("role.rollback", "back")
+    wait_until(lambda: db.sql(text)[0][0] > before, "more periods")
+    db.call("role.drop", "back", {"force": True})
+    ((tasks, periods),) = db.sql(text)
+    assert tasks == periods
+
+
+def test_fibers_that_wake_together_and_spin_share_one_limit(db):
+    code = """function role.functions.spin()
+        local go = fiber.cond()
+        for _ = 1, 30 do fiber.create(function() go:wait() note(1) while true do end end) end
+        go:broadcast()
+    end"""
+    deploy(db, "crowd", code)
+    db.call("role.call", "crowd.spin", [], {"on": db.name})
+    assert len(wait_until(lambda: notes(db, "crowd"), "the first one")) <= 3
+
+
+def test_the_handler_of_a_server_is_interrupted_too(db):
+    code = """function role.functions.serve()
+        local socket = require('socket')
+        local server = socket.tcp_server('127.0.0.1', 0, function(peer) peer:write('hi') while true do end end)
+        return socket.tcp_connect('127.0.0.1', server:name().port):read(3), server:close()
+    end"""
+    deploy(db, "server", code)
+    assert db.call("role.call", "server.serve") == "hi"

@@ -7,6 +7,7 @@ behave as older ones take part.
 import pathlib
 import threading
 
+import programs
 import pytest
 import tarantool
 from harness import wait_until
@@ -15,7 +16,7 @@ from workers import Worker
 FIRST_BUILD = pathlib.Path.home() / ".cache/picodata/f16df73"
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
 IS_FIRST = {"LUA_PATH": f"{FIRST_BUILD}/lua/?.lua;;", "LUA_CPATH": f"{FIRST_BUILD}/build/?.so;;"}
-FORMAT = 4
+FORMAT = 5
 UNKNOWN = 20202
 NOT_READY = 20005
 
@@ -183,3 +184,18 @@ def test_changes_take_effect_together_once_all_instances_can(workshop):
     cluster.start()
     only.sql("ALTER TABLE c ALTER v TYPE TEXT")
     assert only.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]
+
+
+def test_roles_and_tasks_wait_until_all_instances_know_them(workshop):
+    cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "4"}).start()
+    cluster.wait_in_sync()
+    db, code = cluster[0], "function role.tasks.a() return 1 end"
+    db.sql("CREATE PROCEDURE p() LANGUAGE lua AS 'return 1'")
+    restart_with(cluster, db, {}, [])
+    programs.refusal("NOT_READY", programs.deploy, db, "r", code)
+    programs.refusal("NOT_READY", programs.submit, db, "p")
+    programs.refusal("NOT_READY", db.call, "set_setting", "role_drain_s", 5)
+    restart_with(cluster, cluster[1], {}, [])
+    wait_until(lambda: db.status()["format"] == FORMAT, "the new format")
+    programs.deploy(db, "r", code)
+    assert [programs.run(db, task)["state"] for task in ("r.a", "p")] == ["done", "done"]

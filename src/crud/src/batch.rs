@@ -194,11 +194,15 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 
     /// Errors: why nothing was kept; `Unknown` when that is not known.
     pub fn commit(mut self) -> Result<()> {
-        let has_written = !self.writes.is_empty();
+        let has_written = self.has_written();
         self.finish().map_err(|unfinished| match unfinished {
             Unfinished::NotCommitted(error) => error,
             Unfinished::NotSettled(error) => not_answered(&error, has_written),
         })
+    }
+
+    pub fn has_written(&self) -> bool {
+        !self.writes.is_empty()
     }
 
     /// Keeps nothing of the transaction.

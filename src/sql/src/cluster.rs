@@ -316,6 +316,11 @@ pub struct Operation {
 pub trait Cluster: Send + Sync + 'static {
     fn schema(&self) -> Arc<dyn Schema>;
 
+    /// Whether all changes of a statement have to come in one `write`: a second one would be taken for a repetition.
+    fn takes_one_write(&self) -> bool {
+        false
+    }
+
     /// The name of the user who asks.
     fn user(&self) -> String {
         "admin".into()

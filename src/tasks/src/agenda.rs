@@ -141,6 +141,7 @@ pub struct Agenda {
     /// The pass of the last pick: a queue that was idle has saved up nothing.
     pass: u64,
     bytes: Tally,
+    outgoing_bytes: Tally,
     arrived_us: i64,
     /// The latest arrival among the rows that were read.
     inherited_us: i64,
@@ -200,6 +201,7 @@ impl Agenda {
         self.read.retain(|bucket, _| owns(*bucket));
         self.unread.retain(|bucket| owns(*bucket));
         self.bytes.retain(owns);
+        self.outgoing_bytes.retain(owns);
         self.cursors.retain(stays);
         self.confirmed.retain(stays);
         self.claims.retain(|(_, id)| stays(id));
@@ -265,6 +267,9 @@ impl Agenda {
         let (id, sign) = (task.id(), if is_there { 1 } else { -1 });
         let bucket = id.bucket(self.bucket_count);
         self.bytes.add(bucket, sign * task.bytes() as isize);
+        if task.state == State::Outgoing {
+            self.outgoing_bytes.add(bucket, sign * task.bytes() as isize);
+        }
         self.note_times(task, is_there);
         if !matches!(task.state, State::Waiting | State::Running) {
             return;
@@ -327,7 +332,7 @@ impl Agenda {
         }
         if !self.queues.contains_key(queue) {
             self.queues.retain(|_, backlog| backlog.waiting.total + backlog.running.len() > 0);
-            if self.queues.len() >= QUEUES_MAX {
+            if self.queues.len() >= QUEUES_MAX && task.queue.is_some() && !self.settings.contains_key(queue) {
                 let message = format!("a replicaset has tasks in its limit of {QUEUES_MAX} queues");
                 return Err(Error::new(Code::QueueFull, message).with_hint("use fewer queues"));
             }
@@ -416,5 +421,10 @@ impl Agenda {
     /// About what all rows take in memory.
     pub fn bytes(&self) -> usize {
         self.bytes.total
+    }
+
+    /// The share of follow-ups that have not left.
+    pub fn outgoing_bytes(&self) -> usize {
+        self.outgoing_bytes.total
     }
 }

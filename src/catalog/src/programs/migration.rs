@@ -9,7 +9,7 @@ use crate::schema::SchemaId;
 use crate::state::State;
 use model::{Alteration, Code, Error, InstanceName, Result, SchemaChange, TableId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A file in a role's folder `migrations`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,8 @@ pub struct Migration {
     /// A hash of its statements up.
     pub digest: u64,
     pub has_down: bool,
+    /// Whether its way down has failed in the middle.
+    pub is_half_undone: bool,
 }
 
 /// That the present step has reached the log.
@@ -50,17 +52,25 @@ pub struct Script {
     pub step: usize,
     pub ticket: u64,
     pub receipt: Option<Receipt>,
-    /// Whether the file that runs down had not run up to its end: what it drops may not be there.
-    pub is_partial: bool,
-    /// The tables from before the file, with their numbers of columns.
-    older: BTreeMap<TableId, usize>,
+    /// The step at which the file that runs down had failed on its way up: what it undoes may not have been done.
+    pub failed_step: Option<usize>,
+    older: Older,
+}
+
+/// What a file found there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Older {
+    /// The numbers of columns.
+    tables: BTreeMap<TableId, usize>,
+    /// Of views, routines, sequences, indexes and checks.
+    names: BTreeSet<String>,
 }
 
 impl Script {
     fn new(state: &State, archive: Archive, is_down: bool, files: Vec<Migration>) -> Option<Script> {
-        let (ticket, older) = (state.version, widths(state));
+        let (ticket, older) = (state.version, Older::of(state));
         let script =
-            Script { archive, is_down, files, file: 0, step: 0, ticket, receipt: None, is_partial: false, older };
+            Script { archive, is_down, files, file: 0, step: 0, ticket, receipt: None, failed_step: None, older };
         (!script.files.is_empty()).then_some(script)
     }
 
@@ -72,6 +82,10 @@ impl Script {
         if let Some(file) = release.migrations.iter().find(differs) {
             let error = Error::new(Code::AlreadyExists, format!("{} has run with other statements", file.name));
             return Err(error.with_hint("leave it as it was, and put the change into a new file"));
+        }
+        if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
+            let error = Error::new(Code::AlreadyExists, format!("{} was undone only in part", file.name));
+            return Err(error.with_hint("replace it with a file of another name that fits what is there"));
         }
         let files = release.migrations.iter().filter(|file| known(file).is_none());
         Ok(Script::new(state, release.archive, false, files.cloned().collect()))
@@ -90,29 +104,52 @@ impl Script {
 
     /// Turns round after a failure. Returns the file at which it will have to stop.
     fn reverse(&mut self) -> Option<Migration> {
-        self.is_partial = self.step > 0;
-        self.files.truncate(self.file + usize::from(self.is_partial));
+        self.failed_step = (self.step > 0).then_some(self.step);
+        self.files.truncate(self.file + usize::from(self.step > 0));
         self.files.reverse();
         (self.is_down, self.file, self.step) = (true, 0, 0);
         let stuck = self.files.iter().position(|file| !file.has_down)?;
         self.files.drain(stuck..).next()
     }
+}
 
-    /// Whether a change drops what the file found there. Its statement to make that may be the one that failed.
-    fn drops_older(&self, state: &State, change: &SchemaChange) -> bool {
-        let Ok(table) = state.schema.table(change.subject()) else { return false };
-        match (change, self.older.get(&table.id)) {
-            (SchemaChange::DropTable { .. }, width) => width.is_some(),
-            (SchemaChange::AlterTable { alteration: Alteration::DropColumn { column }, .. }, Some(width)) => {
-                table.column_position(column).is_some_and(|position| position < *width)
+impl Older {
+    fn of(state: &State) -> Older {
+        let schema = &state.schema;
+        let indexes = schema.tables.values().flat_map(|table| &table.indexes).map(|index| &index.name);
+        let checks = schema.tables.values().flat_map(|table| &table.checks).map(|check| &check.name);
+        Older {
+            tables: schema.tables.values().map(|table| (table.id, table.columns.len())).collect(),
+            names: indexes
+                .chain(checks)
+                .chain(schema.views.keys())
+                .chain(schema.routines.keys())
+                .chain(state.sequences.named.keys())
+                .cloned()
+                .collect(),
+        }
+    }
+
+    /// Whether a change drops or rewrites any of it. The statement that it answers may be one that did not run.
+    fn is_harmed_by(&self, state: &State, change: &SchemaChange) -> bool {
+        use SchemaChange::{AlterTable, DropIndex, DropRoutine, DropTable, DropView, Truncate};
+        let table = state.schema.table(change.subject()).ok();
+        let width = table.and_then(|table| self.tables.get(&table.id));
+        match change {
+            DropTable { .. } | Truncate { .. } | AlterTable { alteration: Alteration::Convert { .. }, .. } => {
+                width.is_some()
             }
+            AlterTable { alteration: Alteration::DropColumn { column }, .. } => {
+                table.and_then(|table| table.column_position(column)).zip(width).is_some_and(|(at, width)| at < *width)
+            }
+            DropIndex { index: name, .. }
+            | DropView { view: name, .. }
+            | DropRoutine { name }
+            | SchemaChange::DropSequence { name }
+            | AlterTable { alteration: Alteration::DropCheck { name }, .. } => self.names.contains(name),
             _ => false,
         }
     }
-}
-
-fn widths(state: &State) -> BTreeMap<TableId, usize> {
-    state.schema.tables.values().map(|table| (table.id, table.columns.len())).collect()
 }
 
 fn overtaken() -> Error {
@@ -132,10 +169,15 @@ impl Programs {
                 let migrated = self.migrated.entry(role.name.clone()).or_default();
                 migrated.retain(|known| known.name != file.name);
                 migrated.extend((!script.is_down).then_some(file));
-                script = Script { file: script.file + 1, step: 0, is_partial: false, older: widths(state), ..script };
+                script =
+                    Script { file: script.file + 1, step: 0, failed_step: None, older: Older::of(state), ..script };
             }
             Progress::Failed { instance, error } if script.is_down => {
                 script.files.clear();
+                let migrated = self.migrated.get_mut(&role.name).into_iter().flatten();
+                migrated
+                    .filter(|known| known.name == file.name)
+                    .for_each(|known| known.is_half_undone |= script.step > 0);
                 let id = role.rollout.as_ref().map(|rollout| rollout.id);
                 let step = format!("{} down", file.name);
                 match role.failure.as_mut().filter(|failure| Some(failure.rollout) == id) {
@@ -168,7 +210,7 @@ impl State {
         let script = self.programs.roles.get(role).and_then(|role| role.script());
         let script = script.filter(|script| script.ticket == ticket).ok_or_else(overtaken)?;
         let parts = if let Op::SchemaPrepare { change, .. } = op { change.parts() } else { &[] };
-        match parts.iter().find(|part| script.is_partial && script.drops_older(self, part)) {
+        match parts.iter().find(|part| script.failed_step.is_some() && script.older.is_harmed_by(self, part)) {
             Some(part) => Err(Error::new(Code::InUse, format!("\"{}\" is older than the migration", part.subject()))),
             None => Ok(()),
         }

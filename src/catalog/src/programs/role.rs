@@ -113,6 +113,7 @@ pub enum RoleChange {
     Rollback {
         down: bool,
         at: InstanceName,
+        now_us: i64,
     },
     /// Holds if the configuration still is `before`.
     Configure {
@@ -250,7 +251,8 @@ impl Role {
 
     /// The seat stays as long as its process lives and fits.
     fn due_seat(&self, state: &State) -> Option<Seat> {
-        let place = &self.live().find(|release| release.is_exclusive())?.manifest.place;
+        let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.live());
+        let place = &releases.find(|release| release.is_exclusive())?.manifest.place;
         let stays = |seat: &Seat| {
             state.topology.is_alive(&seat.instance, seat.incarnation)
                 && place.fitting(state).any(|instance| instance.name == seat.instance)
@@ -330,10 +332,10 @@ impl Programs {
                 let to = Shared::new(Release { number: version, ..Release::clone(release) });
                 role.roll_out(to, script.map_or(Stage::Switching, Stage::Migrating), *settle_ms, version);
             }
-            RoleChange::Rollback { down: false, at } if role.switching().is_some() => {
+            RoleChange::Rollback { down: false, at, .. } if role.switching().is_some() => {
                 role = role.taken_back(at, Trouble { step: "rollback".into(), error: "taken back on request".into() });
             }
-            RoleChange::Rollback { down, .. } => self.roll_back(state, &mut role, *down, version)?,
+            RoleChange::Rollback { down, now_us, .. } => self.roll_back(state, &mut role, *down, *now_us, version)?,
             RoleChange::Configure { before, config } => {
                 role.check_at_rest()?;
                 let current = role.current.as_mut().filter(|current| current.manifest.config == *before);
@@ -411,14 +413,16 @@ impl Programs {
         Ok(())
     }
 
-    fn roll_back(&self, state: &State, role: &mut Role, down: bool, version: u64) -> Result<()> {
+    fn roll_back(&self, state: &State, role: &mut Role, down: bool, now_us: i64, version: u64) -> Result<()> {
         role.check_at_rest()?;
-        let (Some(current), Some(previous)) = (&role.current, role.previous.clone()) else {
+        let (Some(current), Some(mut previous)) = (&role.current, role.previous.clone()) else {
             let error = Error::new(Code::NoSuchRole, format!("role \"{}\" has no previous version", role.name));
             return Err(error.with_hint("deploy the version that you want"));
         };
         self.check_needs(&previous.manifest)?;
         let afterwards = if down { Script::down(state, current, &previous)? } else { None };
+        // A schedule that comes back has no cursor any more, and must not fire its old periods again.
+        previous.make_mut().manifest.schedules.values_mut().for_each(|schedule| schedule.since_us = now_us);
         role.roll_out(previous, Stage::Switching, 0, version).afterwards = afterwards;
         Ok(())
     }

@@ -55,7 +55,12 @@ impl Cluster {
         let version = digest.to_string();
         let yaml =
             rmp_serde::to_vec(&BTreeMap::from([("name", "r"), ("place", "one"), ("version", &version)])).unwrap();
-        let file = |&(name, has_down): &(&str, bool)| Migration { name: name.into(), digest: 0, has_down };
+        let file = |&(name, has_down): &(&str, bool)| Migration {
+            name: name.into(),
+            digest: 0,
+            has_down,
+            is_half_undone: false,
+        };
         let (manifest, archive) = (Manifest::read(&yaml, 0).unwrap(), Archive { digest, pieces: 1 });
         let release =
             Box::new(Release { number: 0, manifest, archive, migrations: migrations.iter().map(file).collect() });

@@ -18,6 +18,10 @@ impl Exclusive {
         Ok(Rc::new(Self { name, busy: Cell::new(false), idle: Event::new()? }))
     }
 
+    pub fn is_busy(&self) -> bool {
+        self.busy.get()
+    }
+
     /// Runs `work` when no other is running.
     ///
     /// Errors: `Timeout` and `Cancelled` before it began; `Internal` when it panicked; its own.

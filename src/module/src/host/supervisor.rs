@@ -238,13 +238,14 @@ fn watch(tx: libc::pthread_t) {
         libc::sigfillset(&raw mut all);
         libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
     }
-    let mut asked = None;
+    let (mut asked, mut shares) = (None, BTreeMap::<Group, u64>::new());
     loop {
         let busy_max_ms = BUSY_MAX_MS.load(Relaxed);
         let tick_ms = (busy_max_ms / TICKS).clamp(1, 50);
         std::thread::park_timeout(Duration::from_millis(tick_ms));
         let (turn, signalled, mut runs) = (TURNS.load(Relaxed), SIGNALLED.swap(0, Relaxed), runs());
         if asked != Some(turn) {
+            shares.clear();
             // An idle loop does not turn by itself.
             asked = (!runs.is_empty() && inbox::post(|| ())).then_some(turn);
             continue;
@@ -259,6 +260,13 @@ fn watch(tx: libc::pthread_t) {
                 super::logger::say_last("code of a role hangs where it can not be interrupted; this process ends");
                 // SAFETY: ends the process without running anything of it: its main thread would not answer.
                 unsafe { libc::_exit(HANG_STATUS) };
+            }
+            // Many that wake in one turn would each take their time: a role that does so loses all that it runs.
+            if let (Some(group), own) = (run.group, run.ticks.1) {
+                let share = *shares.entry(group).and_modify(|share| *share += 1).or_insert(1);
+                if share * tick_ms >= busy_max_ms / 2 * 3 && share.saturating_sub(own) * tick_ms >= busy_max_ms / 2 {
+                    runs.values_mut().filter(|run| run.group == Some(group)).for_each(|run| run.condemn(Verdict::Busy));
+                }
             }
         }
         // SAFETY: the tx thread lives as long as the process.

@@ -44,6 +44,8 @@ pub struct ModuleCluster {
     /// The fragment of another instance's query that this is for.
     fragment: Option<QueryKey>,
     once: Option<Once>,
+    /// Whether the statement has taken numbers of a sequence, or random ones.
+    has_drawn: AtomicBool,
 }
 
 /// What keeps a statement of a migration from taking effect twice.
@@ -110,6 +112,10 @@ impl Cluster for ModuleCluster {
             Some(schema) => schema,
             None => Arc::new(schema::CatalogSchema::empty()),
         }
+    }
+
+    fn takes_one_write(&self) -> bool {
+        self.once.is_some()
     }
 
     fn user(&self) -> String {
@@ -216,6 +222,9 @@ impl Cluster for ModuleCluster {
     }
 
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
+        if self.once.is_some() && self.has_drawn.load(Ordering::Relaxed) {
+            check_repeatable(table, &changes)?;
+        }
         let (table, once) = (Arc::clone(table), self.once.clone());
         bridge::on_tx_fiber(move || {
             let (router, deadline) = (router::get()?, Deadline::at(deadline));
@@ -278,11 +287,13 @@ impl Cluster for ModuleCluster {
     }
 
     async fn numbers(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
+        self.has_drawn.store(true, Ordering::Relaxed);
         let sequence = sequence.clone();
         bridge::on_tx_fiber(move || sequences::take(&sequence, count, Deadline::at(deadline))).await
     }
 
     fn random(&self) -> Result<[u8; 16]> {
+        self.has_drawn.store(true, Ordering::Relaxed);
         random::bytes()
     }
 
@@ -302,4 +313,15 @@ impl Cluster for ModuleCluster {
     async fn catch_up(&self, deadline: Instant) -> Result<()> {
         bridge::on_tx_fiber(move || node::get()?.catch_up(Deadline::at(deadline))).await
     }
+}
+
+/// Errors: `Unsupported` for rows that would get other keys, in buckets without a receipt, if a migration ran again.
+fn check_repeatable(table: &Table, changes: &[RowChange]) -> Result<()> {
+    let model::Distribution::Sharded { key, .. } = &table.distribution else { return Ok(()) };
+    let inserts = changes.iter().any(|change| !matches!(change, RowChange::Update { .. } | RowChange::Delete { .. }));
+    if inserts && key.iter().any(|at| table.columns[*at].generated.is_some()) {
+        let message = format!("a migration can not generate the sharding keys of table \"{}\"", table.name);
+        return Err(Error::new(Code::Unsupported, message).with_hint("give the keys, or run the statement by itself"));
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use super::loaded::Loaded;
 use super::package::Package;
 use super::status;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, clock};
 use crate::node::{self, Node, propose};
 use crate::query;
 use crate::router;
@@ -104,7 +104,11 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let name = args.text("the name of a role")?;
     let (options, deadline) = read_options(node, args, &["down"])?;
-    let change = RoleChange::Rollback { down: options.flag("down")?.unwrap_or(false), at: node.me.name.clone() };
+    let change = RoleChange::Rollback {
+        down: options.flag("down")?.unwrap_or(false),
+        at: node.me.name.clone(),
+        now_us: clock::wall_us(),
+    };
     roll_out(node, name, change, deadline)?;
     call.reply(&status::of(&node.state(), name)?)
 }

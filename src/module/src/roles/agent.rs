@@ -13,6 +13,9 @@ use catalog::programs::{ProgramChange, Release, Role, RoleChange, Rollout, Troub
 use catalog::{Op, Setting, Shared, State};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// The pauses before a role that has failed is started again double from the first to the longest.
@@ -55,6 +58,27 @@ struct Setback {
     retry: Deadline,
     /// A failure after this is a first one again.
     forgiven: Deadline,
+}
+
+/// A file that is there while a process starts a role for the first time. If that ends it, the next process holds the role
+/// back, so that the cluster lives long enough for it to be configured or dropped.
+struct StartMark {
+    path: PathBuf,
+    was_there: bool,
+}
+
+impl StartMark {
+    fn set(agent: &Agent) -> StartMark {
+        let path = Path::new(&agent.node.config.data_dir).join(format!("role.{}.starting", agent.name));
+        let was_there = File::create_new(&path).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists);
+        StartMark { path, was_there }
+    }
+}
+
+impl Drop for StartMark {
+    fn drop(&mut self) {
+        _ = std::fs::remove_file(&self.path);
+    }
 }
 
 impl Agent {
@@ -131,6 +155,8 @@ impl Agent {
 
     fn unload_all(&self) {
         let all: Vec<Rc<Loaded>> = self.loaded().collect();
+        // While the lease's fiber finds them.
+        all.iter().for_each(|loaded| loaded.stop());
         self.serving.take();
         self.retiring.take();
         if let Some(trial) = self.trial.borrow_mut().as_mut() {
@@ -143,14 +169,15 @@ impl Agent {
         let me = &self.node.me.name;
         let wanted = role.release_on(me);
         let turn = role.switching().filter(|rollout| rollout.turn.as_ref().is_some_and(|(instance, _)| instance == me));
-        let is_over = |trial: &mut Trial| turn.is_none_or(|rollout| rollout.id != trial.rollout);
-        let tried = self.trial.borrow_mut().take_if(is_over).and_then(|trial| trial.loaded.ok());
-        match tried {
-            Some(tried) if wanted.is_some_and(|wanted| wanted.number == tried.release.number) => {
-                self.switch(Some(tried))
+        if self.trial.borrow().as_ref().is_some_and(|trial| turn.is_none_or(|rollout| rollout.id != trial.rollout)) {
+            match self.tried() {
+                Some(tried) if wanted.is_some_and(|wanted| wanted.number == tried.release.number) => {
+                    self.switch(Some(tried))
+                }
+                Some(tried) => tried.unload(),
+                None => {}
             }
-            Some(tried) => tried.unload(),
-            None => {}
+            self.trial.take();
         }
         match wanted {
             Some(release) => self.serve_with_backoff(state, role, release),
@@ -177,13 +204,21 @@ impl Agent {
         if let Some(setback) = self.setback.borrow().as_ref().filter(|setback| !setback.retry.has_passed()) {
             return self.look_again(setback.retry);
         }
-        let served = self.serve(state, role, release);
+        let is_first = self.followed.get() == 0 && release.manifest.hooks.contains("start");
+        let mark = is_first.then(|| StartMark::set(self));
+        let (served, first_ms) = match mark.as_ref().is_some_and(|mark| mark.was_there) {
+            true => (
+                Err(trouble("start", &Error::internal("the last process ended while it started the role"))),
+                PAUSE_MAX_MS,
+            ),
+            false => (self.serve(state, role, release), PAUSE_FIRST_MS),
+        };
         let mut setback = self.setback.borrow_mut();
         let Err(trouble) = served else {
             return setback.iter_mut().for_each(|setback| setback.trouble = None);
         };
         let last = setback.as_ref().filter(|last| !last.forgiven.has_passed());
-        let pause_ms = last.map_or(PAUSE_FIRST_MS, |last| (last.pause_ms * 2).min(PAUSE_MAX_MS));
+        let pause_ms = last.map_or(first_ms, |last| (last.pause_ms * 2).min(PAUSE_MAX_MS));
         log::error!("role {}: {}: {}; it is started again in {pause_ms} ms", self.name, trouble.step, trouble.error);
         let (retry, forgiven) = (Deadline::after_ms(pause_ms), Deadline::after_ms(pause_ms + 2 * PAUSE_MAX_MS));
         *setback = Some(Setback { release: release.clone(), trouble: Some(trouble), pause_ms, retry, forgiven });

@@ -66,7 +66,8 @@ fn answer(request: &[u8]) -> Result<Vec<u8>> {
 fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
     let trouble = || super::agent(name.split_once('.')?.0)?.trouble();
     let ready = || {
-        let loaded = super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name));
+        let loaded =
+            super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && !loaded.is_changing());
         loaded.filter(|loaded| !is_placed || loaded.is_started() || trouble().is_some())
     };
     let loaded = super::changed()?.wait_until(Deadline::after_ms(PATIENCE_MS), "", ready).map_err(|_| {
@@ -102,7 +103,13 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
     }
     let bytes = call.copy();
     let at = crud::call::at_key(Args::new(call.name(), &bytes)?)?;
-    admit(node, at.function, at.arguments, at.deadline)?;
+    match admit(node, at.function, at.arguments, at.deadline) {
+        // A global function may begin with the name of a role.
+        Err(unknown) if unknown.code == Code::NoSuchFunction => {
+            return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
+        }
+        admitted => admitted?,
+    }
     let request =
         request(at.function, at.arguments, Site::Master { bucket: at.place.1, is_write: at.is_write }, at.deadline)?;
     let function = Remote { door: DOOR, here: answer, is_write: at.is_write };

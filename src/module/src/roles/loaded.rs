@@ -96,6 +96,11 @@ impl Loaded {
         self.is_started.get() && self.life.get().is_some_and(Group::is_open)
     }
 
+    /// Whether `start` or `stop` is under way, and it is not they who ask.
+    pub(super) fn is_changing(&self) -> bool {
+        !self.is_started.get() && self.life.get().is_some_and(|life| Group::current() != Some(life))
+    }
+
     fn run(
         &self,
         group: Group,
@@ -185,9 +190,16 @@ impl Loaded {
         Ok(())
     }
 
-    fn counted(&self, entry: &'static CStr, name: &str, input: Vec<u8>, deadline: Deadline) -> Result<Vec<u8>, Raised> {
+    fn counted(
+        &self,
+        group: Group,
+        entry: &'static CStr,
+        name: &str,
+        input: Vec<u8>,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, Raised> {
         self.calls.set(self.calls.get() + 1);
-        let result = self.run(self.group, entry, name, input, deadline);
+        let result = self.run(group, entry, name, input, deadline);
         if self.calls.replace(self.calls.get() - 1) == 1 && self.is_retiring.get() {
             super::wake_agents();
         }
@@ -196,17 +208,19 @@ impl Loaded {
 
     /// Calls a function with a MessagePack array of arguments.
     pub(super) fn call(&self, name: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
-        self.counted(c"call", name, args.to_vec(), deadline).map_err(|raised| named(raised, name).error)
+        self.counted(self.group, c"call", name, args.to_vec(), deadline).map_err(|raised| named(raised, name).error)
     }
 
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
     pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, Raised> {
-        self.counted(c"compute", &task.name, shown::order(task, None), deadline)
+        // That of `one` ends with the lease.
+        let group = self.life.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
+        self.counted(group, c"compute", &task.name, shown::order(task, None), deadline)
     }
 
-    /// Whether the version was ended, with all that ran in it.
-    pub fn is_unloaded(&self) -> bool {
-        !self.group.is_open()
+    /// Whether `compute` may run; what runs is interrupted when that ends.
+    pub fn may_compute(&self) -> bool {
+        if self.release.is_exclusive() { self.is_started() } else { self.group.is_open() }
     }
 
     /// Runs the transaction of a task on this fiber: with what was computed, its `apply`.

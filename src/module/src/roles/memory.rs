@@ -18,8 +18,11 @@ pub(super) fn set_limit(bytes: usize) {
     LIMIT_BYTES.set(bytes);
 }
 
+/// Who is told so hears from `roles::changed` when there may be room again.
 pub fn is_short() -> bool {
-    script::memory_bytes() > LIMIT_BYTES.get()
+    let is_short = script::memory_bytes() > LIMIT_BYTES.get();
+    DUE.get().filter(|_| is_short).inspect(|due| due.wake());
+    is_short
 }
 
 /// Errors: `NotReady` while memory is short.
@@ -34,7 +37,7 @@ pub fn check() -> Result<()> {
 pub(super) fn start() -> Result<()> {
     let due: &'static Due = Box::leak(Box::new(Due::new()?));
     DUE.set(Some(due));
-    turn::each(|| _ = DUE.get().filter(|_| is_short()).inspect(|due| due.wake()));
+    turn::each(|| _ = is_short());
     fiber::spawn("pico_lua_memory", move || {
         while !fiber::is_cancelled() {
             due.wait();

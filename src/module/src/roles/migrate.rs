@@ -1,7 +1,7 @@
 //! On the Raft leader: runs the migrations of roll-outs. `catalog::programs::migration` says why each step runs once.
 
 use super::loaded::trouble;
-use super::package::{self, Package};
+use super::package::{self, Effect, Package};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::query::{self, Once};
@@ -66,13 +66,14 @@ impl<'a> Runner<'a> {
         let file = self.script.files.get(self.script.file).ok_or_else(overtaken)?.name.clone();
         let (up, down) = Package::stored(&self.node.state().programs, self.script.archive)?.statements(&file)?;
         let steps = match self.script {
-            // One by one: each may find nothing to undo.
-            Script { is_partial: true, .. } => down.unwrap_or_default(),
-            Script { is_down: true, .. } => package::steps(down.unwrap_or_default())?,
-            _ => package::steps(up)?,
+            Script { failed_step: Some(failed), .. } => {
+                undoing(&package::steps(up, true)?, failed, down.unwrap_or_default())?
+            }
+            Script { is_down: true, .. } => package::steps(down.unwrap_or_default(), true)?,
+            _ => package::steps(up, true)?,
         };
         let mut attempts = 1;
-        while let Some(text) = steps.get(self.script.step) {
+        while let Some((_, text)) = steps.get(self.script.step) {
             failpoint::reach("migration.step_begins");
             let ran = self.run_step(&file, text);
             failpoint::reach("migration.step_done");
@@ -81,8 +82,12 @@ impl<'a> Runner<'a> {
                     attempts += 1;
                     self.go_on(Progress::Resumed)?;
                 }
-                Err(error) if !(self.script.is_partial && finds_nothing(error.code)) => {
-                    let (instance, error) = (self.node.me.name.clone(), trouble(&file, &error).error);
+                Err(error) if !(self.script.failed_step.is_some() && finds_nothing(error.code)) => {
+                    let (instance, mut error) = (self.node.me.name.clone(), trouble(&file, &error).error);
+                    let at = self.script.step;
+                    if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
+                        error += "; rows that this file has changed may stay so: look at them before it runs again";
+                    }
                     return self.note(Progress::Failed { instance, error }).map(drop);
                 }
                 _ => {
@@ -112,6 +117,19 @@ impl<'a> Runner<'a> {
     }
 }
 
+fn has(steps: &[(Effect, String)], effect: Effect) -> bool {
+    steps.iter().any(|(its, _)| *its == effect)
+}
+
+/// The way down of a file that failed at a step. One by one, as each may find nothing to undo. Which statement answers
+/// which is not known, so those on rows, and those on rights, run only if all of their kind ran up.
+fn undoing(up: &[(Effect, String)], failed: usize, down: Vec<String>) -> Result<Vec<(Effect, String)>> {
+    let (done, left) = up.split_at(failed.min(up.len()));
+    let mut down = package::steps(down, false)?;
+    down.retain(|(effect, _)| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));
+    Ok(down)
+}
+
 /// The id of a role's roll-out, and its script.
 fn present(node: &Node, role: &str) -> Result<(u64, Script)> {
     let state = node.state();
@@ -130,5 +148,5 @@ fn may_pass(code: Code) -> bool {
 
 fn finds_nothing(code: Code) -> bool {
     use Code::{InUse, NoSuchColumn, NoSuchFunction, NoSuchIndex, NoSuchRole, NoSuchTable};
-    matches!(code, NoSuchTable | NoSuchColumn | NoSuchIndex | NoSuchFunction | NoSuchRole | InUse)
+    matches!(code, NoSuchTable | NoSuchColumn | NoSuchIndex | NoSuchFunction | NoSuchRole | InUse | Code::AlreadyExists)
 }

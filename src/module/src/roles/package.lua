@@ -7,6 +7,8 @@ local yaml = require('yaml')
 
 local package = {}
 
+local DOWN = {down = true, downmigration = true, rollback = true, migratedown = true, goosedown = true, picodown = true}
+
 --- The files of a folder on this machine: {path = content}.
 function package.folder(path)
     return msgpack.encode(require('picodata.folder').read(path))
@@ -44,8 +46,10 @@ function package.migration(bytes)
     local text = '\n' .. texts.decode(bytes) .. '\n'
     for at, comment, after in text:gmatch('\n()[ \t]*%-%-([^\n]*)()') do
         local words = comment:lower():gsub('%A', '')
-        if words == 'down' or words == 'migratedown' or words == 'goosedown' or words == 'picodown' then
+        if DOWN[words] then
             return msgpack.encode({statements(text:sub(1, at - 1)), statements(text:sub(after))})
+        elseif DOWN[comment:lower():match('%a+')] then
+            script.raise('CONFIG', 'the comment "%s" may mean the way down (hint: write `-- down` alone)', comment)
         end
     end
     return msgpack.encode({statements(text), msgpack.NULL})

@@ -94,11 +94,16 @@ impl Package {
         let mut names: Vec<&str> = entries(&self.0)?.into_iter().map(|(path, _)| path).filter(is_up).collect();
         names.sort_by_key(|name| numbers_in(name));
         let migration = |name: &str| {
+            if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| name.to_ascii_lowercase().ends_with(end)) {
+                let error =
+                    Error::new(Code::Config, "its name looks like that of a way down, and it would run on the way up");
+                return Err(error.with_hint("name a way down NAME.down.sql, and any other file otherwise"));
+            }
             let (up, down) = self.statements(name)?;
             let (digest, has_down) = (xxh3_64(up.join(";").as_bytes()), down.is_some());
-            steps(up)?;
-            steps(down.unwrap_or_default())?;
-            Ok(Migration { name: name.to_owned(), digest, has_down })
+            steps(up, true)?;
+            steps(down.unwrap_or_default(), true)?;
+            Ok(Migration { name: name.to_owned(), digest, has_down, is_half_undone: false })
         };
         names.into_iter().map(|name| migration(name).map_err(|error: Error| error.about(name))).collect()
     }
@@ -123,31 +128,41 @@ fn read(function: &CStr, text: &[u8]) -> Result<Vec<u8>> {
     read.map_err(|raised| Error { code: Code::Config, ..raised.error })
 }
 
-/// Joins schema changes that follow one another: they take effect together or not at all.
+/// What a statement changes.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Effect {
+    Schema,
+    Rights,
+    Rows,
+    Nothing,
+}
+
+/// With `joins`, schema changes that follow one another are one step: they take effect together or not at all.
 ///
 /// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
-pub fn steps(statements: Vec<String>) -> Result<Vec<String>> {
+pub fn steps(statements: Vec<String>, joins: bool) -> Result<Vec<(Effect, String)>> {
     // The parser needs a thread's stack.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
-        let (mut steps, mut was_schema) = (Vec::<String>::new(), false);
+        let mut steps = Vec::<(Effect, String)>::new();
         for (number, text) in (1..).zip(statements) {
-            let is_schema = changes_schema(&text).map_err(|error| error.about(format_args!("statement {number}")))?;
-            match steps.last_mut().filter(|_| is_schema && was_schema) {
-                Some(last) => *last += &format!("\n;\n{text}"),
-                None => steps.push(text),
+            let effect = effect_of(&text).map_err(|error| error.about(format_args!("statement {number}")))?;
+            match steps.last_mut() {
+                Some((Effect::Schema, last)) if joins && effect == Effect::Schema => *last += &format!("\n;\n{text}"),
+                _ => steps.push((effect, text)),
             }
-            was_schema = is_schema;
         }
         Ok(steps)
     })
 }
 
-fn changes_schema(text: &str) -> Result<bool> {
+fn effect_of(text: &str) -> Result<Effect> {
     let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
     match parse(text)?.statement {
-        Statement::Schema(schema) if !schema.actions.iter().any(fills) => Ok(true),
-        Statement::Insert(insert) if insert.table.text != TASKS => Ok(false),
-        Statement::Update(_) | Statement::Delete(_) | Statement::Access(_) | Statement::Query(_) => Ok(false),
+        Statement::Schema(schema) if !schema.actions.iter().any(fills) => Ok(Effect::Schema),
+        Statement::Insert(insert) if insert.table.text != TASKS => Ok(Effect::Rows),
+        Statement::Update(_) | Statement::Delete(_) => Ok(Effect::Rows),
+        Statement::Access(_) => Ok(Effect::Rights),
+        Statement::Query(_) => Ok(Effect::Nothing),
         _ => {
             Err(Error::new(Code::Unsupported, "a migration takes no CALL, DO, CREATE TABLE AS, transactions or tasks")
                 .with_hint("write changes of the schema, of rights and of rows as plain statements"))

@@ -5,6 +5,7 @@ local core = require('picodata.core')
 local decode = require('picodata.script').decode
 local ffi = require('ffi')
 local fiber = require('fiber')
+local socket = require('socket')
 
 local sandbox = {}
 
@@ -37,6 +38,16 @@ local function supervised(start, key)
     end
 end
 
+--- `socket.tcp_server`, which makes the fibers of its handler by itself.
+local function tcp_server(key)
+    local run = supervised(function(body) return body() end, key)
+    return function(host, port, given, ...)
+        local options = type(given) == 'table' and given or {handler = given}
+        local handler = options.handler and function(...) return run(options.handler, ...) end
+        return socket.tcp_server(host, port, overlay(options, {handler = handler}), ...)
+    end
+end
+
 local function libraries(key)
     local fibers = overlay(fiber, {create = supervised(fiber.create, key), new = supervised(fiber.new, key)})
     for _, name in ipairs({'create', 'sleep', 'yield'}) do
@@ -45,6 +56,7 @@ local function libraries(key)
     return {
         fiber = fibers, string = overlay(string), table = overlay(table), math = overlay(math),
         os = overlay(os, {exit = function() error('a role does not end its instance', 2) end}),
+        socket = setmetatable(overlay(socket, {tcp_server = tcp_server(key)}), getmetatable(socket)),
         jit = overlay(jit, {on = function() end}),
         ffi = overlay(ffi, {cdef = function(text)
             declared[text] = declared[text] or ffi.cdef(text) or true

@@ -11,6 +11,7 @@ local ANSWER_MIB_MAX = 64
 
 --- Bodies by the names of their procedures: {version=, run=}.
 local compiled = {}
+local returned
 
 --- Makes the body a function of its parameters, which are its locals.
 function programs.compile(name, version, parameters, text)
@@ -76,13 +77,21 @@ function programs.global(name, args)
     end
 end
 
---- Runs a procedure; returns rows of this width, or with 0 one value as JSON.
-function programs.run(name, version, width, args)
+--- Runs a procedure. `answer` has to follow without a yield.
+function programs.run(name, version, args)
     local known = compiled[name]
     if known == nil or known.version ~= version then
         return nil
     end
-    local is_packed, bytes = pcall(packed, bounded(known.run(script.unpack(args))), width)
+    returned = bounded(known.run(script.unpack(args)))
+    return 'done'
+end
+
+--- What it returned, as rows of this width, or with 0 as one value in JSON.
+function programs.answer(width)
+    local result = returned
+    returned = nil
+    local is_packed, bytes = pcall(packed, result, width)
     if not is_packed then
         error('what it returned can not be sent: ' .. tostring(bytes), 0)
     end

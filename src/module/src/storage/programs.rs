@@ -38,12 +38,14 @@ pub fn compile(routine: &Routine) -> Result<()> {
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
     // No columns: the answer is one value as JSON.
     let width = if let Returns::Rows(columns) = &routine.returns { columns.len() as u64 } else { 0 };
-    let args = [routine.name.as_str().into(), Arg::Number(routine.version), Arg::Number(width), Arg::Bytes(args)];
+    let args = [routine.name.as_str().into(), Arg::Number(routine.version), Arg::Bytes(args)];
     let run = || supervisor::run(None, || LUA.call(c"run", &args));
-    let rows = run().and_then(|rows| match rows.is_empty() {
+    let ran = run().and_then(|ran| match ran.is_empty() {
         true => compile(routine).map_err(Raised::from).and_then(|()| run()),
-        false => Ok(rows),
+        false => Ok(ran),
     });
+    // Not on the procedure's time: it is over, and may have written.
+    let rows = ran.and_then(|_| LUA.call(c"answer", &[Arg::Number(width)]));
     rows.map_err(|raised| named(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 

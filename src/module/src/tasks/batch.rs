@@ -142,9 +142,9 @@ impl Ledger {
         self.bytes.0 >= SLICE_BYTES || is_alone && !self.handled.is_empty()
     }
 
-    /// Errors: `QueueFull` when rows of tasks would take more than this share of their memory, in percent.
-    fn check_memory(&self, more: usize, percent: usize) -> Result<()> {
-        if self.master.agenda.borrow().bytes() + self.bytes.1 + more <= self.bytes_max / 100 * percent {
+    /// Errors: `QueueFull` when rows of tasks would take more than their memory and this excess.
+    fn check_memory(&self, more: usize, excess: usize) -> Result<()> {
+        if self.master.agenda.borrow().bytes() + self.bytes.1 + more <= self.bytes_max + excess {
             return Ok(());
         }
         let message = format!("tasks have their limit of {} KiB on a replicaset", self.bytes_max >> 10);
@@ -208,7 +208,7 @@ impl Store for Part<'_, '_> {
         let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
         // What has begun gets some more room than what is new.
         if growth > GROWTH_BYTES_FREE || old.is_none() && new.is_some_and(|new| new.state == State::Outgoing) {
-            ledger.check_memory(growth, 150)?;
+            ledger.check_memory(growth, ledger.bytes_max / 2)?;
         }
         let (bucket, mut operation) = (ledger.bucket(id), Vec::with_capacity(bytes + 32));
         let new = new.map(|new| Task { bucket, ..new.clone() });
@@ -229,7 +229,9 @@ impl Store for Part<'_, '_> {
 
     fn admit(&mut self, task: &Task) -> Result<i64> {
         let ledger = &self.ledger;
-        ledger.check_memory(task.bytes(), 100)?;
+        // Follow-ups that wait to leave must not keep out those that arrive: they may be the same.
+        let excess = task.link().map_or(0, |_| ledger.master.agenda.borrow().outgoing_bytes());
+        ledger.check_memory(task.bytes(), excess)?;
         ledger.master.agenda.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
     }
 }
@@ -344,7 +346,11 @@ fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
     ledger.changes.iter().for_each(|(old, new)| master.agenda.borrow_mut().change(old.as_ref(), new.as_ref()));
     failpoint::reach("task.committing");
     // Rows that were written are acknowledged behind all that were read.
-    let settle = || if ledger.changes.is_empty() && ledger.has_read { acks::settle() } else { Ok(()) };
+    let has_written = rows.has_written();
+    let settle = || match ledger.changes.is_empty() && ledger.has_read {
+        true => acks::settle().map_err(|error| if has_written { begun(error) } else { error }),
+        false => Ok(()),
+    };
     let Err(error) = rows.commit().and_then(|()| settle()) else {
         failpoint::reach("task.committed");
         ledger.publish();

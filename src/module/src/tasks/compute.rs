@@ -14,12 +14,14 @@ use model::access::ADMIN;
 use model::options::EMPTY_ARRAY;
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use tasks::request::{Claim, Request, Want};
 use tasks::rules::LEASE_MS_DEFAULT;
 use tasks::{Task, Token, payload};
 
 /// Tasks of one claim: few enough that other instances get theirs.
 const CLAIM_MAX: usize = 16;
+const DRAIN_MS: u64 = 2_000;
 const PAUSE_S: f64 = 0.2;
 
 pub struct Pool {
@@ -98,13 +100,26 @@ impl Pool {
         }
         self.has_suspect.set(true);
         exchange::stir();
-        let is_idle = || (self.running.get() == 0 && !self.is_claiming.get()).then_some(());
-        let claimed =
-            self.changed.wait_until(Deadline::NEVER, "other tasks", is_idle).and_then(|()| exchange.claim_now(&claim));
-        claimed.iter().flatten().for_each(work_on);
+        let result = self.run_alone(&exchange, &claim);
         self.has_suspect.set(false);
         self.changed.notify_all();
-        claimed.map(drop)
+        result
+    }
+
+    fn run_alone(&self, exchange: &Rc<Exchange>, claim: &Claim) -> Result<()> {
+        let is_idle = || (self.running.get() == 0 && !self.is_claiming.get()).then_some(());
+        while self.changed.wait_until(Deadline::after_ms(DRAIN_MS), "other tasks", is_idle).is_err() {
+            // No master tells when another instance has taken it.
+            if fiber::is_cancelled() || !exchange.is_offered() {
+                return Ok(());
+            }
+        }
+        let master = super::master::get()?;
+        let claimed = master
+            .suspect
+            .run(Deadline::NEVER, || exchange.claim_now(claim).map(|tasks| tasks.iter().for_each(work_on)));
+        master.announce();
+        claimed
     }
 }
 
@@ -118,14 +133,16 @@ fn work_on(task: &Task) {
 /// Runs the handler; returns what the master is to be told.
 fn compute(task: &Task, token: Token) -> Request {
     let kind = |loaded: &roles::Loaded| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
-    let Some(loaded) = roles::serving(&task.name).filter(|loaded| kind(loaded) == Some(HandlerKind::Compute)) else {
+    let Some(loaded) =
+        roles::serving(&task.name).filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
+    else {
         return Request::Release(token);
     };
     let deadline = Deadline::after_ms(task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT));
     let storable = |result: Vec<u8>| Ok(payload::check("the result of compute", &result).map(|_| result)?);
     match loaded.compute(task, deadline).and_then(storable) {
         Ok(result) => Request::Finish { token, result: result.into(), statements: EMPTY_ARRAY.to_vec().into() },
-        Err(_) if loaded.is_unloaded() || task.at_most_once && deadline.has_passed() => Request::Release(token),
+        Err(_) if !loaded.may_compute() || task.at_most_once && deadline.has_passed() => Request::Release(token),
         Err(raised) => Request::Fail { token, failure: failure(raised) },
     }
 }

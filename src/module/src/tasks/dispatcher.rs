@@ -100,10 +100,12 @@ pub fn run(master: &'static Master) {
 fn start_runner(runners: &Crew) -> bool {
     let (master, state) = (runners.master, runners.master.node.state());
     let offered = |suspects| master.agenda.borrow().offered(runner::takes(&state, suspects));
-    let (count, suspects, places) = match offered(true) {
-        0 => (offered(false).min(RUN_TASKS_MAX), false, 1),
-        _ => (1, true, runners.size),
+    let (count, suspects, places) = match offered(true) > 0 && !master.suspect.is_busy() {
+        false => (offered(false).min(RUN_TASKS_MAX), false, 1),
+        true => (1, true, runners.size),
     };
     let may_start = count > 0 && runners.busy.get() + places <= runners.size && master.node.is_online(&state);
-    may_start.then(|| runners.start(places, move || runner::run(master, count, suspects))).is_some()
+    let run = move || runner::run(master, count, suspects);
+    let work = move || if suspects { master.suspect.run(Deadline::after_ms(0), run) } else { run() };
+    may_start.then(|| runners.start(places, work)).is_some()
 }

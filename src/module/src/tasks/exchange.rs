@@ -20,6 +20,8 @@ const EXCHANGES_MAX: usize = 512;
 const WATCH_MS: u64 = 300_000;
 /// The longest pause before a master that has failed is asked again.
 const PAUSE_MS: u64 = 200;
+/// How long a further master may take while the leases of tasks from another one run.
+const FILL_MS: u64 = 500;
 
 pub struct Exchange {
     want: Want,
@@ -118,7 +120,9 @@ impl Exchange {
             }
             let nonce = random::number();
             let request = Request::Claim { claim: Claim { count_max, ..claim.clone() }, nonce };
-            let answer = send_to(&target, self.by, &request, Deadline::after(TIMEOUT_DEFAULT));
+            let deadline =
+                if claimed.is_empty() { Deadline::after(TIMEOUT_DEFAULT) } else { Deadline::after_ms(FILL_MS) };
+            let answer = send_to(&target, self.by, &request, deadline);
             let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(Failure::NoAnswer));
             if let (Err(Failure::NoAnswer(_)), Some(buckets)) = (&tasks, target.ranges.first()) {
                 report::unclaim(Id::in_bucket(buckets.first, 0), nonce);
@@ -137,7 +141,7 @@ impl Exchange {
             return;
         }
         let watching = fiber::spawn("pico_task_watch", move || {
-            match (!has_failed).then(|| exchange.ask_for_offer(&target)).flatten() {
+            match (!has_failed).then(|| exchange.ask_for_offer(&target, WATCH_MS)).flatten() {
                 Some(has_offer) => exchange.has_offer.set(exchange.has_offer.get() || has_offer),
                 None => _ = router::get().map(|router| router.changed.wait(Deadline::after_ms(PAUSE_MS))),
             }
@@ -147,8 +151,13 @@ impl Exchange {
         self.watched.borrow_mut().extend(watching.map(|_| replicaset));
     }
 
-    fn ask_for_offer(&self, target: &Target) -> Option<bool> {
-        let args = encode(&(&self.want, self.by, WATCH_MS)).ok()?;
-        decode(&call_master(target, OFFER_DOOR, &args, Deadline::after_ms(WATCH_MS + 1_000)).ok()?).ok()
+    /// Whether some master has something just now.
+    pub fn is_offered(&self) -> bool {
+        targets().iter().any(|target| self.ask_for_offer(target, 0) == Some(true))
+    }
+
+    fn ask_for_offer(&self, target: &Target, wait_ms: u64) -> Option<bool> {
+        let args = encode(&(&self.want, self.by, wait_ms)).ok()?;
+        decode(&call_master(target, OFFER_DOOR, &args, Deadline::after_ms(wait_ms + 1_000)).ok()?).ok()
     }
 }

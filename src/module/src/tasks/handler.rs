@@ -6,9 +6,8 @@ use crate::host::script::Raised;
 use crate::host::supervisor;
 use crate::query::handlers;
 use crate::replication::acks;
-use crate::storage::procedure::begun;
 use model::options::items;
-use model::{Result, RoleId};
+use model::{Code, Result, RoleId};
 use tasks::Task;
 use tasks::rules::{self, Failure};
 
@@ -42,11 +41,12 @@ impl Ending<'_> {
                 self.handle(part, handler).map_err(|failure| raised.insert(failure).error.clone())
             })
         };
-        let ended = match raised.filter(|_| !batch.ledger.has_waited) {
+        // No room for its result or its follow-ups is not the task's fault.
+        let counts = |raised: &Raised| raised.error.code != Code::QueueFull || self.is_irrevocable;
+        match raised.filter(|raised| counts(raised) && !batch.ledger.has_waited) {
             Some(raised) => batch.attempt(|part| rules::fail(part, self.stored, self.attempt, &failure(raised))),
             None => ended,
-        };
-        ended.map_err(|error| if self.is_irrevocable { begun(error) } else { error })
+        }
     }
 
     fn within<T>(&self, part: &mut Part<'_, '_>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {

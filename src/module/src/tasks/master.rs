@@ -37,6 +37,8 @@ pub struct Master {
     pub wary_until: Cell<Deadline>,
     /// Held by an `apply` that may have ended the previous master.
     pub probation: Rc<Exclusive>,
+    /// Held while this process runs a suspect, as a master or as a worker.
+    pub suspect: Rc<Exclusive>,
 }
 
 thread_local! {
@@ -58,6 +60,7 @@ pub fn open(node: &'static Node) -> Result<&'static Master> {
         blamed: RefCell::default(),
         wary_until: Cell::new(Deadline::after_ms(0)),
         probation: Exclusive::new("other tasks of the previous master")?,
+        suspect: Exclusive::new("a task that runs alone")?,
     }))));
     get()
 }

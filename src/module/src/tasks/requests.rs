@@ -10,6 +10,7 @@ use crate::query::handlers::ProcedureCall;
 use crate::roles;
 use crate::router::submission::{is_procedure, policy_of};
 use crate::router::tasks::Answers;
+use crate::storage::procedure::begun;
 use catalog::programs::HandlerKind;
 use crud::batch::{ANSWERS_BYTES_MAX, no_room};
 use model::access::{ADMIN, OPERATOR};
@@ -28,12 +29,14 @@ struct Job {
     request: Request,
     /// The call that `Run` makes, if the handler is a procedure.
     procedure: Option<Result<ProcedureCall>>,
+    /// Whether a handler has begun that runs at most once: no answer may invite the request again.
+    is_spent: Cell<bool>,
 }
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let master = master::get()?;
     let requests: Vec<(RoleId, Request)> = decode(call.args())?;
-    let job = |(by, request)| Job { by, procedure: prepare(master, &request), request };
+    let job = |(by, request)| Job { by, procedure: prepare(master, &request), request, is_spent: Cell::new(false) };
     let jobs: Rc<[Job]> = requests.into_iter().map(job).collect();
     let (theirs, answered) = (Rc::clone(&jobs), Cell::new(0));
     let results = batch::run(master, jobs.len(), move |batch, at| match &theirs[at] {
@@ -41,7 +44,10 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         _ if answered.get() >= ANSWERS_BYTES_MAX => Err(no_room()),
         job => job.run(batch).inspect(|answer| answered.set(answered.get() + answer.len())).map(Some),
     })?;
-    let answer = |(at, result): (usize, Result<Option<Vec<u8>>>)| result?.map_or_else(|| probe(master, &jobs, at), Ok);
+    let answer = |(at, result): (usize, Result<Option<Vec<u8>>>)| {
+        let result = result.map_err(|error| if jobs[at].is_spent.get() { begun(error) } else { error });
+        result?.map_or_else(|| probe(master, &jobs, at), Ok)
+    };
     let answers: Answers = results.into_iter().enumerate().map(answer).map(|answer| answer.map(Into::into)).collect();
     call.reply(&encode(&answers)?)
 }
@@ -182,10 +188,18 @@ impl Job {
         let task = batch.attempt(|part| rules::holder(part, token))?;
         let ending =
             Ending { stored: &task, attempt: task.clone(), statements: None, is_irrevocable: task.at_most_once };
+        let begin = || self.is_spent.set(task.at_most_once);
         match (&self.procedure, runner::role_of(&task.name)) {
             _ if task.state == State::Done => Ok(ending.attempt),
-            (Some(call), _) => ending.run(batch, |_| call.as_ref().map_err(Error::clone)?.run()),
-            (None, Some(loaded)) => ending.run(batch, |task| loaded.handle(task, None)),
+            (Some(Err(error)), _) if error.code.is_retryable() => Err(error.clone()),
+            (Some(call), _) => ending.run(batch, |_| {
+                begin();
+                call.as_ref().map_err(Error::clone)?.run()
+            }),
+            (None, Some(loaded)) => ending.run(batch, |task| {
+                begin();
+                loaded.handle(task, None)
+            }),
             (None, None) => Err(not_loaded(&task)),
         }
     }

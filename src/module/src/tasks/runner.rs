@@ -13,7 +13,7 @@ use crate::roles::{self, Loaded};
 use crate::router::{self, submission::is_procedure};
 use catalog::State;
 use catalog::programs::HandlerKind;
-use model::Result;
+use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
 use tasks::agenda::Lane;
@@ -41,7 +41,8 @@ pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
 pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> {
     let tokens: Rc<[Cell<Option<Token>>]> = vec![Cell::new(None); count].into();
     let theirs = Rc::clone(&tokens);
-    let results = batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| theirs[at].set(its)))?;
+    let mut results =
+        batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| theirs[at].set(its)))?;
     let mut claimed = Vec::new();
     for (token, result) in tokens.iter().zip(&results).filter_map(|(token, result)| Some((token.get()?, result))) {
         if result.is_ok() { claimed.push(token) } else { report::unclaim(token.id, token.nonce) }
@@ -50,11 +51,12 @@ pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> 
         failpoint::reach("task.claimed");
         let requests = claimed.iter().copied().map(Request::Run).collect();
         for (token, answer) in claimed.into_iter().zip(router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS))?) {
-            match answer {
+            match &answer {
                 Err(error) if error.code.is_retryable() => report::unclaim(token.id, token.nonce),
                 Err(_) => report::post(Request::Release(token)),
                 Ok(_) => {}
             }
+            results.extend(answer.err().filter(|error| error.code == Code::QueueFull).map(Err));
         }
     }
     results.into_iter().find_map(Result::err).map_or(Ok(()), Err)

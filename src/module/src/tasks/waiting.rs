@@ -2,7 +2,7 @@
 
 use super::master::{self, Master};
 use super::requests;
-use crate::host::{Call, Deadline, Event, Parked};
+use crate::host::{Call, Deadline, Event, Parked, fiber};
 use crate::replication::acks;
 use model::{Code, Error, Result, RoleId};
 use std::cell::Cell;
@@ -16,6 +16,9 @@ pub const OFFER_DOOR: &str = "picodata.peer.task_offer";
 
 /// Each call that waits takes one of Tarantool's 16,384 places for requests, which instances need too.
 const WAITING_MAX: usize = 12_000;
+const WATCHES_RESERVED: usize = 1_000;
+/// How long a task that is not there may be a follow-up on its way.
+const ARRIVAL_MS: u64 = 1_000;
 
 thread_local! {
     static WAITING: Cell<usize> = const { Cell::new(0) };
@@ -28,6 +31,15 @@ impl Slot {
     /// Errors: `LimitExceeded`.
     pub fn take() -> Result<Slot> {
         if WAITING.get() >= WAITING_MAX {
+            // Workers whose connections are closed leave when they are woken.
+            super::exchange::stir();
+            fiber::sleep_zero();
+        }
+        Slot::within(WAITING_MAX)
+    }
+
+    fn within(count_max: usize) -> Result<Slot> {
+        if WAITING.get() >= count_max {
             let error = Error::new(Code::LimitExceeded, format!("{WAITING_MAX} calls wait for tasks on an instance"));
             return Err(error.with_hint("spread workers over instances, or claim several tasks in one call"));
         }
@@ -55,9 +67,14 @@ pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
+    let arrival = deadline.min(Deadline::after_ms(ARRIVAL_MS));
     loop {
         master.storage.look_at_lease();
-        let task = rules::found(id, master.read(&*master::table()?, id)?)?;
+        let row = master.read(&*master::table()?, id)?;
+        if row.is_none() && !arrival.has_passed() && ended.wait(arrival) != Parked::Cancelled {
+            continue;
+        }
+        let task = rules::found(id, row)?;
         if task.state.is_over() {
             acks::settle().map_err(|error| Error { code: Code::NotReady, ..error })?;
             return Ok(requests::describe(master, &task, by));
@@ -75,7 +92,7 @@ fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: D
 /// `picodata.peer.task_offer(want, user, milliseconds)`: true as soon as a claim may find something, false after that time.
 pub fn serve_offer(call: &mut Call<'_>) -> Result<()> {
     let (want, by, wait_ms): (Want, RoleId, u64) = decode(call.args())?;
-    let (master, _slot) = (master::get()?, Slot::take()?);
+    let (master, _slot) = (master::get()?, Slot::within(WAITING_MAX + WATCHES_RESERVED)?);
     let outcome = || match master.is_master() {
         true => {
             (master.agenda.borrow().offered(requests::takes(&master.node.state(), &want, by)) > 0).then_some(Ok(true))

@@ -57,7 +57,7 @@ impl World {
         };
         let (at, digest) = (process.name.clone(), process.state.version);
         if self.rng.chance(1, 4) {
-            return self.propose(leader, change(RoleChange::Rollback { down: false, at }));
+            return self.propose(leader, change(RoleChange::Rollback { down: false, at, now_us: 0 }));
         }
         let mut yaml = Vec::new();
         write_map_len(&mut yaml, 3);

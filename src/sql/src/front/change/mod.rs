@@ -175,8 +175,9 @@ impl Changer<'_> {
         let mut changed = 0;
         let mut changes = changes.into_iter();
         let mut is_first = true;
+        let rows_max = if self.cluster.takes_one_write() { usize::MAX } else { self.limits.batch_rows_max };
         loop {
-            let batch: Vec<RowChange> = changes.by_ref().take(self.limits.batch_rows_max).collect();
+            let batch: Vec<RowChange> = changes.by_ref().take(rows_max).collect();
             if batch.is_empty() {
                 return Ok(changed);
             }

@@ -1,0 +1,166 @@
+"""Tasks under faults. Each adds to a balance, leaves an entry on its key and follows up on another; then all is counted.
+
+Meanwhile masters are killed, stopped and cut off, buckets move, the role is upgraded, handlers raise, spin, hang and end
+their processes, and clients repeat what was not answered. `python -m ledger --tasks 100000`; the short run is a test.
+"""
+
+import argparse
+import collections
+import itertools
+import pathlib
+import tempfile
+import time
+
+import network
+from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown
+from harness import Cluster, wait_until
+from programs import CRASH, deploy, order, wait_idle
+
+ACCOUNTS, CLIENTS = 1000, 6
+FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "upgrade", "crash", "hang"]
+TABLES = """CREATE TABLE balances (account INT PRIMARY KEY, total BIGINT);
+CREATE TABLE entries (account INT, n INT, times INT, PRIMARY KEY (account, n)) DISTRIBUTED BY (account);"""
+# The entry of a follow-up has the negative number of its cause. Files remember what no transaction could.
+ROLE = """
+local function book(tx, n)
+    tx.upsert('balances', {tx.key, n}, {{'+', 'total', n}})
+    tx.upsert('entries', {tx.key, n, 1}, {{'+', 'times', 1}})
+end
+local function mark(name, line)
+    local file = assert(io.open('FOLDER/' .. name, 'a')) file:write(line, '\\n') file:close()
+end
+local function pay(tx, n, other)
+    book(tx, n)
+    tx.submit{task = 'ledger.book', table = 'balances', key = other, args = {-n}}
+    if tx.attempt == 1 and n % 97 == 0 then error('bad luck') end
+    while tx.attempt == 1 and n % 4999 == 0 do end
+end
+local function fatal_once(deed)
+    return function(tx, n, other)
+        pay(tx, n, other)
+        if not io.open('FOLDER/' .. n) then mark(n, '') deed() end
+    end
+end
+role.tasks.book, role.tasks.pay = book, pay
+role.tasks.compute = {compute = function() fiber.sleep(0.005) end, apply = function(tx) pay(tx, unpack(tx.args)) end}
+role.tasks.once = {semantics = 'at_most_once', run = function(tx, n, other) mark('begun', n) pay(tx, n, other) end}
+role.tasks.crash = fatal_once(function() CRASH end)
+role.tasks.hang = fatal_once(function() return ('a'):rep(30000):find('.-.-.-b') end)
+"""
+
+
+def accounts_of(n):
+    return n % ACCOUNTS, (n * 7 + 1) % ACCOUNTS
+
+
+class Payer(Client):
+    def work(self):
+        self.submit(self.dice.choices(["pay", "compute", "once"], [7, 2, 1])[0])
+        time.sleep(CLIENTS / self.chaos.rate)
+
+    def submit(self, handler):
+        n = next(self.chaos.values)
+        account, other = accounts_of(n)
+        task = order(f"ledger.{handler}", account, n, other, table="balances", idempotency_key=str(n))
+        while n not in self.chaos.submitted:
+            try:
+                self.call("task.submit", task)
+                self.chaos.submitted[n] = handler
+            except Unknown:
+                self.count("unknown")
+            except Refused:
+                self.count("refused")
+
+
+class Ledger(Chaos):
+    def __init__(self, cluster, net, seed, folder, rate):
+        super().__init__(cluster, net, seed)
+        self.folder, self.rate, self.submitted, self.versions = folder, rate, {}, itertools.count(1)
+
+    def upgrade(self):
+        code, more = ROLE.replace("FOLDER", str(self.folder)).replace("CRASH", CRASH), {"migrations/1.sql": TABLES}
+        version = str(next(self.versions))
+        wait_until(lambda: deploy(self.cluster[0], "ledger", code, version, more=more), "the upgrade", SETTLE_S)
+
+    def move(self):
+        """The next fault meets the buckets on their way."""
+        asked, weight = self.cluster[0], [1, 3][self.report.faults["move"] % 2]
+        asked.call("set_weight", asked.status()["replicasets"][0]["name"], weight)
+
+    def crash(self, handler="crash"):
+        Payer(self, -1).submit(handler)
+        for victim in wait_until(lambda: [i for i in self.cluster if not i.is_running()], "a process to end", 120):
+            victim.start()
+
+    def hang(self):
+        self.crash("hang")
+
+    def run(self, tasks):
+        """Goes through all faults until this many tasks are submitted; returns a line about it."""
+        self.upgrade()
+        payers, faults = [Payer(self, n) for n in range(CLIENTS)], FAULTS + (KINDS["partitions"] if self.net else [])
+        for payer in payers:
+            payer.start()
+        try:
+            while len(self.submitted) < tasks:
+                for name in self.dice.sample(faults, len(faults)):
+                    self.report.faults[name] += 1
+                    getattr(self, name)()
+                    self.cluster.wait_whole(SETTLE_S)
+                    self.cluster.wait_in_sync(SETTLE_S)
+        finally:
+            self.is_over.set()
+        for payer in payers:
+            payer.join(SETTLE_S)
+        # Masters are counted one by one: a follow-up that leaves one for another between the counts is missed once.
+        for _ in range(2):
+            wait_idle(self.cluster[0], 180)
+        states, report = dict(self.audit(self.cluster[0])), self.report
+        return f"{states}; calls repeated: {report.unknown + report.refused}; faults: {dict(report.faults)}"
+
+    def audit(self, db):
+        db.call("set_setting", "sql_rows_max", 10_000_000)
+        text = "SELECT CAST(idempotency_key AS INT), state, error FROM _pico_task WHERE idempotency_key IS NOT NULL"
+        tasks, entries, balances = db.sql(text), set(), collections.Counter()
+        assert sorted(n for n, *_ in tasks) == sorted(self.submitted), "tasks are missing, or there twice"
+        for n, state, error in tasks:
+            if state != "done":
+                assert self.submitted[n] == "once" and state in ("dead", "lost"), (n, state, error)
+                continue
+            for account, amount in zip(accounts_of(n), (n, -n), strict=True):
+                entries.add((account, amount, 1))
+                balances[account] += amount
+        wrong = entries ^ {tuple(row) for row in db.sql("SELECT account, n, times FROM entries")}
+        assert not wrong, sorted(wrong)[:20]
+        assert dict(db.sql("SELECT account, total FROM balances")) == dict(balances)
+        ((n, times),) = collections.Counter((self.folder / "begun").read_text().split()).most_common(1)
+        assert times == 1, f"task {n} began {times} times"
+        return collections.Counter(state for _, state, _ in tasks)
+
+
+def run(folder, tasks, seed, rate):
+    net, cluster = None if network.why_not() else network.Network(6), None
+    try:
+        cluster = Cluster(folder, 6, replication_factor=3, network=net, memtx_memory=1 << 30)
+        cluster.start().wait_balanced().wait_in_sync()
+        return Ledger(cluster, net, seed, folder, rate).run(tasks)
+    finally:
+        if cluster:
+            cluster.kill()
+        if net:
+            net.close()
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--tasks", type=int, default=100_000)
+    parser.add_argument("--rate", type=int, default=3000, help="tasks a second, at most")
+    parser.add_argument("--seed", type=int, default=int(time.time()))
+    options = parser.parse_args()
+    print(f"seed {options.seed}")
+    with tempfile.TemporaryDirectory(prefix="picodata-ledger-") as folder:
+        print(run(pathlib.Path(folder), options.tasks, options.seed, options.rate))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,108 @@
+"""`picodata role`, and the commands of the README and the tutorial as they stand there."""
+
+import itertools
+import re
+import subprocess
+import zlib
+
+import programs
+import pytest
+from harness import ROOT, environment, wait_until
+from test_cli import PROGRAM, address, run
+from workers import Worker
+
+
+def role(*words, status=0):
+    code, out, err = run("role", *map(str, words))
+    assert code == status, out + err
+    return out + err
+
+
+def test_a_new_role_passes_its_tests_until_it_is_broken(tmp_path):
+    folder = tmp_path / "a b" / "shop"
+    role("new", folder)
+    assert "2 passed, 0 failed" in role("test", folder)
+    assert "FAILED  test/role_test.lua: it_greets" in role("test", folder, "greeting=Hi", status=1)
+    assert "exists" in role("new", folder, status=1)
+
+
+@pytest.mark.parametrize("encoding", ["utf_8_sig", "utf_16"])
+def test_files_may_be_as_editors_save_them(cluster, tmp_path, encoding):
+    folder, at = tmp_path / encoding, address(cluster[0])
+    role("new", folder)
+    for file in folder.rglob("*.*"):
+        file.write_text(file.read_text().replace("Hello", "Grüß"), encoding, newline="\r\n")
+    role("deploy", folder, at)
+    assert role("call", f"{encoding}.hello", '["a:b"]', at) == '"Grüß, a:b!"\n'
+    assert cluster[0].sql(f"SELECT * FROM {encoding}_counters") == []
+    assert "dropped" in role("drop", encoding, at)
+
+
+def test_watch_deploys_at_each_save_and_outlasts_mistakes(cluster, tmp_path):
+    folder, at = tmp_path / "watched", address(cluster[0])
+    role("new", folder)
+    code, out = (folder / "init.lua").read_text(), tmp_path / "out"
+    with out.open("w") as file:
+        watcher = subprocess.Popen([PROGRAM, "role", "deploy", folder, at, "--watch"], env=environment(), stdout=file)
+    try:
+        wait_until(lambda: "is deployed" in out.read_text(), "the first deploy")
+        (folder / "init.lua").write_text("\nif")
+        wait_until(lambda: "watched/init.lua:2" in out.read_text(), "the complaint")
+        (folder / "init.lua").write_text(code.replace("world", "moon"))
+        wait_until(lambda: cluster[1].call("role.call", "watched.hello") == "Hello, moon!", "the change")
+    finally:
+        watcher.kill()
+        watcher.wait()
+
+
+def test_wrong_words_are_named(cluster, tmp_path):
+    assert "--wach" in role("deploy", tmp_path, "--wach", status=2)
+    assert "needs a folder" in role("deploy", status=2)
+    assert "role.yaml" in role("deploy", tmp_path, address(cluster[0]), status=1)
+
+
+def test_the_example_in_rust_computes(cluster):
+    code = "role.tasks.a = {compute = 'checksum.adler32', apply = function(_, sum) return {sum} end}"
+    programs.deploy(cluster[0], "native", code)
+    assert programs.run(cluster[0], "native.a", None, "some text")["result"] == [zlib.adler32(b"some text")]
+
+
+def follow(text, db, folder):
+    """Writes the files of a page, whose first lines name them, and runs its commands; `...` stands for any output."""
+    env = {**environment(), "DB": address(db)}
+    env["PATH"] = f"{PROGRAM.parent}:{env['PATH']}"
+    blocks = re.findall(r"```(\w+)\n(.*?)```", text, re.DOTALL)
+    assert blocks
+    for language, block in blocks:
+        if language != "console":
+            file = folder / block.split()[1]
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(block)
+            continue
+        for step in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
+            command, shown = step.split("\n", 1)
+            done = subprocess.run(["bash", "-c", command], cwd=folder, env=env, capture_output=True, text=True)
+            pattern, out = ".*".join(re.escape(part.strip()) for part in shown.split("...")), done.stdout + done.stderr
+            assert re.fullmatch(pattern, out.strip(), re.DOTALL), f"{command}\n{out}"
+
+
+def test_the_readme_leads_to_a_function_of_ones_own(cluster, tmp_path):
+    follow((ROOT / "README.md").read_text().split("## Run your own code")[1].split("\n## ")[0], cluster[0], tmp_path)
+
+
+def test_the_tutorial_under_load(workshop, tmp_path):
+    db, other, *_ = workshop.pairs()
+    beginning, changes = (ROOT / "docs/tutorial.md").read_text().split("## Upgrade")
+    follow(beginning, db, tmp_path)
+    connection, numbers = other.connect(), itertools.count(1000)
+    buyer = Worker(lambda _: connection.call("api.order", ("bob", next(numbers), "mill", 100)))
+    buyer.start()
+    try:
+        follow(changes, db, tmp_path)
+    finally:
+        buyer.finish()
+    sums = [[-100 * buyer.rounds], [100 * buyer.rounds]]
+    text = "SELECT balance FROM accounts WHERE name IN ('bob', 'mill') ORDER BY name"
+    wait_until(lambda: db.sql(text) == sums, "all orders to be paid")
+    assert programs.run(db, "billing.close_day", "books", table="closings")["state"] == "done"
+    assert db.sql("SELECT orders FROM closings") == [[buyer.rounds + 1]]

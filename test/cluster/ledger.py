@@ -1,7 +1,8 @@
-"""Tasks under faults. Each adds to a balance, leaves an entry on its key and follows up on another; then all is counted.
+"""Tasks under faults. Each adds to a balance, leaves an entry on its key and follows up on another.
 
-Meanwhile masters are killed, stopped and cut off, buckets move, the role is upgraded, handlers raise, spin, hang and end
-their processes, and clients repeat what was not answered. `python -m ledger --tasks 100000`; the short run is a test.
+Meanwhile masters are killed, stopped and cut off, buckets move, the role is upgraded, handlers raise, spin, hang and
+end their processes, and clients repeat what was not answered. Then all effects are counted.
+`python -m ledger --tasks 100000`; the short run is a test.
 """
 
 import argparse

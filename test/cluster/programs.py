@@ -7,7 +7,9 @@ import pytest
 import tarantool
 from harness import ROOT, wait_until
 
-CODES = {name: int(number) for number, name in re.findall(r'= (\d+), "(\w+)"', (ROOT / "src/model/src/error.rs").read_text())}
+CODES = {
+    name: int(number) for number, name in re.findall(r'= (\d+), "(\w+)"', (ROOT / "src/model/src/error.rs").read_text())
+}
 
 # `note` writes down what happened in a list outside the role, which `notes` reads.
 PRELUDE = """local fiber, role = require('fiber'), {functions = {}, tasks = {}}

@@ -208,7 +208,9 @@ def test_no_handler_sees_a_task_that_could_still_be_lost(workshop):
 
 def row_id(master):
     """The id of the only task."""
-    return "".join(f"{part % 2**64:016x}" for part in master.eval("return box.space._pico_task_row:select()[1]")[0][1:3])
+    return "".join(
+        f"{part % 2**64:016x}" for part in master.eval("return box.space._pico_task_row:select()[1]")[0][1:3]
+    )
 
 
 @pytest.mark.parametrize("event", ["death", "move"])
@@ -234,7 +236,8 @@ def test_tokens_keys_computations_and_schedules_outlast_their_master(workshop, e
     db.call("task.retry", later)
     assert [ended(db, task)["state"] for task in (slow, later)] == ["done", "done"]
     assert (total(db), notes(db, "w")) == (4, ["computed"])
-    text = "SELECT extract(epoch FROM CAST(substr(idempotency_key, 3) AS TIMESTAMPTZ)) FROM _pico_task WHERE task = 'w.tick'"
+    text = """SELECT extract(epoch FROM CAST(substr(idempotency_key, 3) AS TIMESTAMPTZ))
+        FROM _pico_task WHERE task = 'w.tick'"""
     now = time.time()
     wait_until(lambda: max(db.sql(text) or [[0]])[0] > now, "a period at the new master")
     assert {round(float(b - a), 3) for (a,), (b,) in itertools.pairwise(sorted(db.sql(text)))} == {0.1}
@@ -242,7 +245,7 @@ def test_tokens_keys_computations_and_schedules_outlast_their_master(workshop, e
 
 POISONS = {
     "transaction": "role.tasks.a = function(tx, is_poison) if is_poison then die() end add(tx) end",
-    "compute": "role.tasks.a = {apply = add, compute = function(task) fiber.sleep(0.01) return task.args[1] and die() end}",
+    "compute": "role.tasks.a = {apply = add, compute = function(t) fiber.sleep(0.01) return t.args[1] and die() end}",
     "apply": "role.tasks.a = {compute = function() end, apply = function(tx) if tx.args[1] then die() end add(tx) end}",
 }
 

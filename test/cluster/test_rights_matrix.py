@@ -2,6 +2,7 @@
 
 import itertools
 
+import programs
 import pytest
 import tarantool
 from harness import connect
@@ -85,6 +86,15 @@ OBJECTS = """DROP VIEW IF EXISTS w; DROP TABLE IF EXISTS t; DROP SEQUENCE IF EXI
     CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE INDEX i ON t (v); CREATE VIEW w AS SELECT id FROM t;
     CREATE SEQUENCE s; CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1';
     CREATE FUNCTION f() RETURNS INT LANGUAGE sql AS 'SELECT 1'"""
+# The arguments of each, from a task of admin's that is claimed.
+PROGRAMS = {
+    "role.call": lambda _: ["r.f"],
+    **dict.fromkeys(["task.submit", "task.run"], lambda _: [{"task": "r.inside"}]),
+    "task.claim": lambda _: [],
+    **dict.fromkeys(["task.extend", "task.finish"], lambda task: [task["token"]]),
+    "task.fail": lambda task: [task["token"], "no", {"give_up": True}],
+    **dict.fromkeys(["task.get", "task.wait", "task.cancel"], lambda task: [task["id"]]),
+}
 USERS = ["stranger", "grantee", "member", "owner"]
 # ALREADY_EXISTS, DUPLICATE_KEY and IN_USE come to those who may.
 AFTER_RIGHTS = {20105, 20109, 20113}
@@ -125,7 +135,8 @@ def matrix(cluster):
 
 
 def test_no_function_is_left_out():
-    assert {call[0] for call in GRANTABLE + OWNERS} == {name for name, asks in functions() if asks == "by_names"}
+    tried = {call[0] for call in GRANTABLE + OWNERS} | set(PROGRAMS)
+    assert tried == {name for name, asks in functions() if asks == "by_names"}
 
 
 @pytest.mark.parametrize(("function", "arguments", "rights"), GRANTABLE, ids=str)
@@ -152,3 +163,19 @@ def test_no_right_makes_an_owner(matrix, function, arguments):
 @pytest.mark.parametrize("text", ADMINS)
 def test_users_are_admins_affair(matrix, text):
     matrix.check("sql", (text,), set())
+
+
+@pytest.mark.parametrize("function", PROGRAMS)
+def test_programs_take_execute_and_tasks_are_their_submitters(matrix, function):
+    db = matrix.admin
+    programs.deploy(db, "r", "role.functions.f, role.tasks.inside, role.tasks.outside = me, function() end, {}")
+    db.sql("GRANT EXECUTE ON FUNCTION r.f, r.inside, r.outside TO team")
+    for instance in range(4):
+        programs.submit(db, "r.outside", None, "private")
+        arguments = PROGRAMS[function](db.call("task.claim")[0])
+        if function in ("task.get", "task.wait"):
+            db.call("task.cancel", *arguments)
+            seen = matrix.connections["member"][instance].call(f"picodata.{function}", arguments)[0]
+            assert seen["state"] == "cancelled" and "args" not in seen
+        else:
+            matrix.check(function, arguments, set() if function == "task.cancel" else {"member"}, [instance])

@@ -245,7 +245,8 @@ def test_fibers_end_with_their_role_though_they_swallow_errors(db):
         fiber.new(forever, cond.wait, cond)
         fiber.create(function() fiber.create(forever, fiber.sleep, 100) end)
     end"""
-    count = "return require('fun').iter(require('fiber').info()):grep(function(_, f) return f.name == 'stubborn' end):length()"
+    count = """return require('fun').iter(require('fiber').info())
+        :grep(function(_, f) return f.name == 'stubborn' end):length()"""
     deploy(db, "fibers", code)
     assert db.eval(count) == [3]
     db.call("role.drop", "fibers")
@@ -258,7 +259,13 @@ def test_a_role_that_fails_is_restarted_and_shown_as_unhealthy(db):
     wait_until(lambda: notes(db, "frail").count("start 1") > 2, "restarts")
     status = db.call("role.status", "frail")
     assert status["state"] == "unhealthy"
-    assert status["instances"][0] == {"name": "i1", "version": "1", "state": "unhealthy", "step": "check", "error": "ill"}
+    assert status["instances"][0] == {
+        "name": "i1",
+        "version": "1",
+        "state": "unhealthy",
+        "step": "check",
+        "error": "ill",
+    }
     db.eval("rawset(_G, 'is_ill', nil)")
     wait_until(lambda: db.call("role.status", "frail")["state"] == "healthy", "its recovery")
 
@@ -266,14 +273,19 @@ def test_a_role_that_fails_is_restarted_and_shown_as_unhealthy(db):
 def test_a_role_that_leaks_is_loaded_anew_before_memory_runs_out(workshop):
     db = workshop.cluster(1).start()[0]
     db.call("set_setting", "lua_memory_max_mb", 64)
-    deploy(db, "leak", "local kept = {} function role.functions.f(n) table.insert(kept, ('x'):rep(4e6) .. n) return #kept end")
+    deploy(
+        db,
+        "leak",
+        "local kept = {} function role.functions.f(n) table.insert(kept, ('x'):rep(4e6) .. n) return #kept end",
+    )
     held = [db.call("role.call", "leak.f", [n]) for n in range(100)]
     assert max(held) < 20 and "loaded anew" in db.log()
 
 
 def test_migrations_run_once_and_down_only_on_request(db):
     more = {
-        "migrations/2_a.sql": "CREATE TABLE m_a (id INT PRIMARY KEY, v TEXT); -- a; note\nINSERT INTO m_a VALUES (1, ';'), (2, '')",
+        "migrations/2_a.sql": "CREATE TABLE m_a (id INT PRIMARY KEY, v TEXT); -- a; note\n"
+        "INSERT INTO m_a VALUES (1, ';'), (2, '')",
         "migrations/10_b.sql": "UPDATE m_a SET v = v || 'x';",
     }
     deploy(db, "m", "function role.start() assert(picodata.crud.len('m_a') == 2) end", more=more)
@@ -316,7 +328,9 @@ def test_a_migration_changes_more_rows_than_one_write_takes(db):
 
 @pytest.mark.parametrize("up", ["SELECT 1; {fail}; {change}", "{change}; {fail}"])
 def test_half_a_file_is_undone_only_as_far_as_it_ran(db, up):
-    db.sql("DROP TABLE IF EXISTS prices; CREATE TABLE prices (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON prices (v)")
+    db.sql(
+        "DROP TABLE IF EXISTS prices; CREATE TABLE prices (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON prices (v)"
+    )
     db.sql("INSERT INTO prices VALUES (1, 500)")
     up = up.format(fail="CREATE INDEX by_v ON prices (v)", change="UPDATE prices SET v = v * 100")
     text = up + ";\n-- Down Migration\nUPDATE prices SET v = v / 100; DROP INDEX by_v"
@@ -330,7 +344,12 @@ def test_half_a_file_is_undone_only_as_far_as_it_ran(db, up):
     [
         ("1_down.sql", "SELECT 1", "CONFIG", "NAME.down.sql"),
         ("1.sql", "SELECT 1;\n-- down: undo it\nSELECT 2", "CONFIG", "`-- down` alone"),
-        ("1.sql", "CREATE TABLE drawn (id SERIAL PRIMARY KEY, v INT); INSERT INTO drawn (v) VALUES (1)", "ROLE_FAILED", "give the keys"),
+        (
+            "1.sql",
+            "CREATE TABLE drawn (id SERIAL PRIMARY KEY, v INT); INSERT INTO drawn (v) VALUES (1)",
+            "ROLE_FAILED",
+            "give the keys",
+        ),
         ("1.sql", "INSERT INTO t VALUES (-1, 1), (-1, 1)", "ROLE_FAILED", "may stay so"),
     ],
 )

@@ -13,7 +13,9 @@ local function store(tx, result) tx.upsert('t', {tx.key, result}, {{'+', 'v', re
 role.tasks.render = {queue = 'video', apply = store}
 role.tasks.plain = {}
 role.tasks.square = {compute = function(task) fiber.sleep(0.01) return task.args[1] ^ 2 end, apply = store}
-role.tasks.lua = {compute = function(task) return loadstring('local task, fiber, me = ... ' .. task.args[1])(task, fiber, me) end}
+role.tasks.lua = {compute = function(task)
+    return loadstring('local task, fiber, me = ... ' .. task.args[1])(task, fiber, me)
+end}
 function role.tasks.tick() end
 """
 NUMBERS = itertools.count(1)
@@ -95,7 +97,10 @@ def test_a_late_finish_counts_unless_the_task_was_given_to_another(db, queue):
 
 def test_fail_and_cancel_void_the_token(db, key, queue):
     task = submit(db, "w.render", key, queue=queue)
-    for end in (lambda token: db.call("task.fail", token, "no", {"retry_after": 0}), lambda _: db.call("task.cancel", task)):
+    for end in (
+        lambda token: db.call("task.fail", token, "no", {"retry_after": 0}),
+        lambda _: db.call("task.cancel", task),
+    ):
         token = claim(db, queue, wait=30)[0]["token"]
         end(token)
         refusal("STALE_TOKEN", db.call, "task.finish", token, 1)
@@ -194,4 +199,7 @@ def test_a_wrong_schedule_is_named(db):
     ]:
         assert words in refusal("ARGUMENT", db.call, "schedule.set", "wrong", {"task": "w.tick", **timing})
     refusal("NO_SUCH_TASK", db.call, "schedule.drop", "wrong")
-    assert "18:00:00" in db.call("schedule.set", "b", {"task": "w.tick", "cron": "0 3 * * *", "zone": "Asia/Tokyo"})["next_at"]
+    assert (
+        "18:00:00"
+        in db.call("schedule.set", "b", {"task": "w.tick", "cron": "0 3 * * *", "zone": "Asia/Tokyo"})["next_at"]
+    )

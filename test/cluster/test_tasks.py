@@ -58,7 +58,9 @@ def test_a_task_runs_at_its_key_from_any_instance(cluster, db, key):
     task = run(db, "w.add", [key], 1, semantics="at_most_once")
     assert db.call("task.get", task["id"]) == task
     assert (task["state"], task["key"], task["args"], task["attempt"]) == ("done", key, [1], 1)
-    shown = db.sql("SELECT task, state, on_table, key, args, result, semantics FROM _pico_task WHERE id = ?", task["id"])
+    shown = db.sql(
+        "SELECT task, state, on_table, key, args, result, semantics FROM _pico_task WHERE id = ?", task["id"]
+    )
     assert shown == [["w.add", "done", "t", f"[{key}]", "[1]", "21", "at_most_once"]]
 
 

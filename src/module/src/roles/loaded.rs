@@ -4,10 +4,12 @@ use super::package::Package;
 use crate::host::lua::{answer_bytes, around_function, bytes_arg, uint_arg};
 use crate::host::script::{Arg, COMMON, Raised, Script};
 use crate::host::supervisor::{self, Group};
-use crate::host::{Deadline, audit};
+use crate::host::{Deadline, audit, fiber};
 use crate::storage::programs::named;
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, Release, Trouble};
+use model::msgpack::Reader;
+use model::options::entries;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -70,7 +72,7 @@ impl Loaded {
         });
         LOADED.with_borrow_mut(|all| all.insert(loaded.group, Rc::downgrade(&loaded)));
         let (name, deadline) = (&loaded.manifest().name, Deadline::after_ms(loaded.manifest().timeout_ms));
-        match loaded.run(loaded.group, c"load", name, package.0.clone(), deadline) {
+        match loaded.unpack(package).and_then(|()| loaded.run(loaded.group, c"load", name, Vec::new(), deadline)) {
             Ok(offers) => Ok((loaded, offers)),
             Err(raised) => {
                 loaded.unload();
@@ -79,12 +81,21 @@ impl Loaded {
         }
     }
 
+    /// Hands the files to Lua one by one. That is not on the role's time.
+    fn unpack(&self, package: &Package) -> Result<(), Raised> {
+        for (path, content) in entries(&package.0)? {
+            fiber::sleep_zero();
+            LUA.call(c"add_file", &[Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)])?;
+        }
+        Ok(())
+    }
+
     /// Stops it, and interrupts what still runs.
     pub(super) fn unload(&self) {
         self.stop();
         self.group.close();
         LOADED.with_borrow_mut(|all| all.remove(&self.group));
-        // It clears one entry of a table.
+        // It only clears entries of tables.
         let _ = LUA.call(c"unload", &[Arg::Number(self.group.0)]);
     }
 

@@ -10,8 +10,8 @@ local HOOKS = {'start', 'stop', 'configure', 'check', 'validate'}
 local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'replace', 'replace_object', 'upsert',
     'upsert_object'}
 
---- What `init.lua` returned.
-local roles = {}
+--- What `init.lua` returned, and the files by their paths.
+local roles, files = {}, {}
 
 --- What `compute` and handlers end an attempt with.
 local Task = {
@@ -56,9 +56,14 @@ local function offers(role)
     return found
 end
 
+function runtime.add_file(key, path, content)
+    files[key] = files[key] or {}
+    files[key][path] = content
+end
+
 --- Runs `init.lua`; returns what it offers.
-function runtime.load(key, name, archive)
-    local role = sandbox.new(name, (msgpack.decode(archive)), key)('init')
+function runtime.load(key, name)
+    local role = sandbox.new(name, files[key], key)('init')
     if type(role) ~= 'table' then
         script.raise('CONFIG', 'init.lua returns no table (hint: end it with `return %s`)', name)
     end
@@ -67,7 +72,7 @@ function runtime.load(key, name, archive)
 end
 
 function runtime.unload(key)
-    roles[key] = nil
+    roles[key], files[key] = nil, nil
 end
 
 --- One step of the life cycle. It fails by raising, or by returning false or nil and a reason.

@@ -97,15 +97,15 @@ function sandbox.new(name, files, key)
 
     --- The content of a file of the role; nil when it has none of this path.
     function env.role_file(path)
-        return files[path] and tostring(files[path])
+        return files[path]
     end
 
     for path, content in pairs(files) do
         local module = path:match('^(.*)%.lua$')
         if module ~= nil then
             -- Lua may have any bytes in its strings.
-            local is_text, text = pcall(decode, tostring(content))
-            local chunk, failure = env.load(is_text and text or tostring(content), ('@%s/%s'):format(name, path), 't')
+            local is_text, text = pcall(decode, content)
+            local chunk, failure = env.load(is_text and text or content, ('@%s/%s'):format(name, path), 't')
             chunks[module:gsub('/', '.')] = chunk or script.raise('SYNTAX', '%s', failure)
             fiber.sleep(0)
         end

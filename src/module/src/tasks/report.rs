@@ -14,7 +14,7 @@ pub fn send(request: &Request) -> Result<()> {
     let (router, deadline) = (router::get()?, Deadline::after_ms(REPORT_MS));
     loop {
         match router.ask(ADMIN, request, deadline) {
-            Err(error) if error.code.is_retryable() || matches!(error.code, Code::Unknown | Code::QueueFull) => {
+            Err(error) if error.code.is_retryable() || error.code == Code::Unknown => {
                 if deadline.has_passed() || fiber::is_cancelled() {
                     return Err(error);
                 }

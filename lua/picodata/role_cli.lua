@@ -9,16 +9,16 @@ local folder = require('picodata.folder')
 
 local role_cli = {}
 
---- A value as YAML reads it; `default` resets it.
+--- A value as YAML reads it; `default` and `null` reset it.
 local function value_of(text)
-    if text == 'default' then return box.NULL end
+    if text == 'default' or text == 'null' then return box.NULL end
     local is_yaml, value = pcall(yaml.decode, text)
     if is_yaml and value ~= nil and (type(value) ~= 'string' or text:find('^["\']')) then return value end
     return text
 end
 
 local function is_address(word)
-    return (word:find('[:@]') or word:find('^%d+$')) and not word:find('^%[.*%]$') and not fio.path.is_dir(word)
+    return word:find(':') and not word:find('^[[{"].*[]}"]$') and not fio.path.is_dir(word)
 end
 
 --- Sorts words into plain ones, `address`, `config` from NAME=VALUE, and the options that a command takes.
@@ -37,7 +37,7 @@ local function sort_out(words, takes)
             return nil, ('role %s has no option --%s'):format(words[1], option)
         elseif name and takes.config then
             given.config[name] = value_of(value)
-        elseif is_address(word) then
+        elseif is_address(word) or word:find('^%d+$') and not (takes.words and #given < takes.words) then
             given.address = word
         elseif #given < (takes.words or 1) then
             table.insert(given, word)

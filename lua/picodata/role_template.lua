@@ -9,15 +9,14 @@ config:
 ]],
     ['init.lua'] = [[
 local role = {functions = {}, tasks = {}}
-local greeting
 
-function role.start(config)
-    greeting = config.greeting
+function role.validate(config)
+    assert(config.greeting ~= '', 'the greeting is empty')
 end
 
 -- picodata role call NAME.hello '["Ann"]'
 function role.functions.hello(who)
-    return ('%s, %s!'):format(greeting, who or 'world')
+    return ('%s, %s!'):format(role_config().greeting, who or 'world')
 end
 
 -- picodata.task.submit{task = 'NAME.count', table = 'NAME_counters', key = 'visits', args = {1}}

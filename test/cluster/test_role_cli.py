@@ -35,6 +35,9 @@ def test_files_may_be_as_editors_save_them(cluster, tmp_path, encoding):
     role("deploy", folder, at)
     assert role("call", f"{encoding}.hello", '["a:b"]', at) == '"Grüß, a:b!"\n'
     assert cluster[0].sql(f"SELECT * FROM {encoding}_counters") == []
+    for wrong in ("21", '{"n":1}'):
+        assert "are an array" in role("call", f"{encoding}.hello", wrong, at, status=1)
+    assert "in quotes" in role("configure", encoding, "greeting=007", at, status=1)
     assert "dropped" in role("drop", encoding, at)
 
 

@@ -405,3 +405,7 @@ def test_the_handler_of_a_server_is_interrupted_too(db):
     end"""
     deploy(db, "server", code)
     assert db.call("role.call", "server.serve") == "hi"
+
+
+def test_a_module_that_is_missing_is_named_with_its_line(db):
+    assert "init.lua:5: the role has no lib/x.lua" in refusal("ROLE_FAILED", deploy, db, "lacking", "require('lib.x')")

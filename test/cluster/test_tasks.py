@@ -276,7 +276,7 @@ def test_a_task_waits_for_a_version_with_its_handler(db):
     task = submit(db, "gone.a", delay=1000)
     deploy(db, "gone", version="2")
     db.call("task.retry", task)
-    assert "a version with the handler gone.a" in in_state(db, task, "waiting")["waits_for"]
+    assert "a healthy version with the handler gone.a" in in_state(db, task, "waiting")["waits_for"]
     assert "1 tasks" in refusal("IN_USE", db.call, "role.drop", "gone")
     db.call("role.drop", "gone", {"force": True})
     deploy(db, "gone", "function role.tasks.a() return VERSION end", "3")
@@ -311,3 +311,25 @@ def test_bad_input_is_named_and_leaves_no_task(db):
     refusal("ARGUMENT", db.call, "task.get", "я" * 16)
     refusal("NO_SUCH_TASK", db.call, "task.wait", "0" * 32)
     assert db.sql("SELECT count(*) FROM _pico_task WHERE queue = 'never'") == [[0]]
+
+
+def test_handlers_wait_for_start_and_have_the_configuration_everywhere(cluster, db):
+    code = """local n
+    function role.start(config) assert(config.n ~= 13) n = config.n end
+    function role.stop() n = nil end
+    function role.tasks.started() return n + 0 end
+    function role.functions.given() return role_config().n end"""
+    deploy(db, "late", code, place="masters", config={"n": {"type": "integer", "default": 1}})
+    refusal("ROLE_FAILED", db.call, "role.configure", "late", {"n": 13})
+    task = submit(db, "late.started", semantics="at_most_once")
+    assert "healthy version" in db.call("task.get", task)["waits_for"]
+    db.call("role.configure", "late", {"n": 2})
+    assert ended(db, task)["result"] == 2
+    assert [db.call("role.call", "late.given", [], {"on": instance.name}) for instance in cluster] == [2] * 4
+
+
+def test_who_waits_in_vain_hears_of_the_last_error(db):
+    task = submit(db, "w.lua", None, "tx.retry(1000, 'no paper')")
+    wait_until(lambda: "error" in db.call("task.get", task), "the first attempt")
+    assert "attempt 2, after PROCEDURE: no paper" in refusal("TIMEOUT", db.call, "task.wait", task, {"timeout": 0.1})
+    db.call("task.cancel", task)

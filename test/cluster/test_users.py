@@ -255,6 +255,9 @@ def test_every_function_looks_at_its_caller(shop):
     for user, instance in itertools.product(grants, shop):
         connection = login(instance, user)
         for function, asks in functions():
+            if asks == "by_names" and function.startswith(("role.", "task.")):
+                # They name no table; test_rights_matrix.py gives them a role, tasks and tokens.
+                continue
             if function == "sql":
                 args = ("SELECT * FROM matrix",)
             elif function in CHANGES and user not in may[asks]:

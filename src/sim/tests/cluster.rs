@@ -23,6 +23,7 @@ impl Total for Report {
         self.wipes += one.wipes;
         self.moves += one.moves;
         self.tasks += one.tasks;
+        self.turns += one.turns;
     }
 
     fn virtual_us(&self) -> u64 {
@@ -56,7 +57,10 @@ fn tasks_schedules_and_roles_keep_their_promises_on_every_seed() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 500));
     let with_programs = |seed, is_traced| run(Options { is_traced, has_programs: true, ..Options::new(seed) });
     let total = run_seeds(first, count, with_programs);
-    assert!(count < 100 || total.tasks > 100 * count && total.moves > count / 2, "{total:?}");
+    assert!(
+        count < 100 || total.tasks > 100 * count && total.turns > 10 * count && total.moves > count / 2,
+        "{total:?}"
+    );
 }
 
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.

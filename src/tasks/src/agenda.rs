@@ -11,9 +11,10 @@
 //! ```
 
 use crate::{Id, QUEUES_MAX, Queue, SECOND, State, Task, Token, Worker};
+use foldhash::fast::FixedState;
 use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 
 /// What one task of a queue with weight 1 costs it in its turn.
 const STRIDE: u64 = 1 << 20;
@@ -50,7 +51,7 @@ pub struct Lane {
 #[derive(Debug, Default)]
 struct Tally {
     total: usize,
-    by_bucket: BTreeMap<BucketId, usize>,
+    by_bucket: HashMap<BucketId, usize, FixedState>,
 }
 
 impl Tally {

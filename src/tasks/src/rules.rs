@@ -302,7 +302,8 @@ pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
         }
         state => {
             let message = format!("task {} is {}", task.id(), state.name().unwrap_or_default());
-            Err(Error::new(Code::InUse, message).with_hint("only a task that waits or has failed can be retried"))
+            Err(Error::new(Code::InUse, message)
+                .with_hint("only a task that waits, has failed or was cancelled can be retried"))
         }
     }
 }

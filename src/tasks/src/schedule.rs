@@ -180,6 +180,6 @@ impl Plan {
 
     /// Whether a period passed with nobody to fire it, rather than under the task before it.
     fn was_missed(&self, period_us: i64, before: &Task, now_us: i64) -> bool {
-        before.created_us > period_us || self.period_after(period_us) <= now_us || now_us - period_us > GRACE_US
+        before.created_us >= period_us || self.period_after(period_us) <= now_us || now_us - period_us > GRACE_US
     }
 }

@@ -42,6 +42,7 @@ pub struct Field {
 
 impl Field {
     pub(super) fn read(map: &[u8]) -> Result<Field> {
+        entries(map).map_err(|error| error.with_hint("write it as {type: integer, default: 5}"))?;
         let options = Options::read(Some(map), &[&["type", "default", "required", "secret"]])?;
         let field = Field {
             kind: options.choice("type", &KINDS)?.unwrap_or(Kind::String),
@@ -68,7 +69,12 @@ impl Field {
             Kind::Map => entries(value).is_ok(),
         };
         let kind = KINDS.iter().find(|(_, kind)| *kind == self.kind).map_or("", |(name, _)| name);
-        if fits { Ok(()) } else { Err(Error::new(Code::Config, format!("\"{name}\" has to be of the type {kind}"))) }
+        let error = Error::new(Code::Config, format!("\"{name}\" has to be of the type {kind}"));
+        match self.kind {
+            _ if fits => Ok(()),
+            Kind::String => Err(error.with_hint(format!("put it in quotes; in a shell: {name}='\"VALUE\"'"))),
+            _ => Err(error),
+        }
     }
 }
 

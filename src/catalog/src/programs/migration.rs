@@ -186,7 +186,9 @@ impl Programs {
                 }
             }
             Progress::Failed { instance, error } => {
-                let left = script.reverse().map(|stuck| format!("; {} has no `-- down`, and stays", stuck.name));
+                let left = script.reverse().map(|stuck| {
+                    format!("; {} has no `-- down`, and stays: undo by hand what is to run again", stuck.name)
+                });
                 role.note_failure(
                     instance,
                     Trouble { step: file.name, error: error.clone() + &left.unwrap_or_default() },

@@ -8,7 +8,7 @@ pub mod migration;
 mod place;
 mod role;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use manifest::{Handler, HandlerKind, Manifest};
 pub use place::{Copies, Labels, Place, Seat, Tenancy};

@@ -14,7 +14,7 @@ impl Cluster {
         let mut cluster = Cluster(State::default());
         cluster.apply(bootstrap(1)).unwrap();
         for n in 2..=3 {
-            cluster.apply(Op::Join { instance: newcomer(n, 0, ""), tier: "default".into(), replaces: None }).unwrap();
+            cluster.apply(Op::Join { instance: newcomer(n, 0, "a"), tier: "default".into(), replaces: None }).unwrap();
         }
         let names: Vec<InstanceName> = cluster.0.topology.instances.keys().cloned().collect();
         names.iter().for_each(|name| cluster.set(name, InstanceState::Online));
@@ -89,6 +89,18 @@ impl Cluster {
     fn migrate(&mut self, progress: Progress) {
         self.change(RoleChange::Migrate { ticket: self.role().script().unwrap().ticket, progress }).unwrap();
     }
+}
+
+/// A cluster with a role, a queue and a schedule.
+pub(crate) fn furnished() -> State {
+    let mut cluster = Cluster::new();
+    cluster.roll_out(1);
+    let options = rmp_serde::to_vec(&BTreeMap::from([("task", "r.a"), ("cron", "@daily")])).unwrap();
+    let schedule = Some(Box::new(Schedule::read(&options, model::access::ADMIN, 0).unwrap()));
+    let change = QueueChange { paused: Some(true), ..QueueChange::default() };
+    cluster.apply(Op::Programs(ProgramChange::SetSchedule { name: "s".into(), schedule })).unwrap();
+    cluster.apply(Op::Programs(ProgramChange::SetQueue { name: "q".into(), change })).unwrap();
+    cluster.0
 }
 
 #[test]

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 fn rows_fit_their_columns() {
     let mut without_rows: BTreeSet<(&str, &str)> = all().map(|table| (table.schema, table.name)).collect();
     assert_eq!(without_rows.len(), all().count(), "two tables have one name");
-    for log in random_logs(200) {
-        let (state, ..) = run(&log);
+    let states = random_logs(200).map(|log| run(&log).0);
+    for state in states.chain([crate::programs::tests::furnished()]) {
         let everybody = state.access.roles.keys().filter_map(|role| state.access.identity(*role));
         let by = everybody.max_by_key(|by| by.role).unwrap_or_else(Identity::admin);
         for table in all() {
@@ -25,7 +25,8 @@ fn rows_fit_their_columns() {
             }
         }
     }
-    assert_eq!(without_rows, BTreeSet::new());
+    // Tasks are not in the catalog.
+    assert_eq!(without_rows, BTreeSet::from([(PUBLIC, model::table::TASKS)]));
 }
 
 #[test]

@@ -273,7 +273,7 @@ impl Agent {
             loaded.keep_running(&release.manifest.config, may_run)?;
             self.look_again(loaded.next_check.get());
         } else {
-            loaded.stop();
+            loaded.keep_stopped(&release.manifest.config)?;
         }
         Ok(())
     }

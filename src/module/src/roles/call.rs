@@ -60,15 +60,15 @@ fn answer(request: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// The version that has a function; with `is_placed`, once it is started here or has failed to.
+/// The version that has a function; with `is_placed`, once it is started here.
 ///
 /// Errors: `NotReady`.
 fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
     let trouble = || super::agent(name.split_once('.')?.0)?.trouble();
     let ready = || {
         let loaded =
-            super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && !loaded.is_changing());
-        loaded.filter(|loaded| !is_placed || loaded.is_started() || trouble().is_some())
+            super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && loaded.is_ready());
+        loaded.filter(|loaded| !is_placed || loaded.is_started())
     };
     let loaded = super::changed()?.wait_until(Deadline::after_ms(PATIENCE_MS), "", ready).map_err(|_| {
         let cause = trouble().map_or_else(String::new, |trouble| format!(": {}", trouble.error));

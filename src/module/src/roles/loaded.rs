@@ -39,6 +39,8 @@ pub struct Loaded {
     /// Of the fibers that `start` has started, from its beginning until `stop`.
     life: Cell<Option<Group>>,
     is_started: Cell<bool>,
+    /// Whether it is to be started here.
+    is_placed: Cell<bool>,
     config: RefCell<Config>,
     /// Why one of the fibers of its life has ended.
     crash: RefCell<Option<String>>,
@@ -65,6 +67,7 @@ impl Loaded {
             group: Group::open(),
             life: Cell::new(None),
             is_started: Cell::new(false),
+            is_placed: Cell::new(false),
             crash: RefCell::default(),
             next_check: Cell::new(Deadline::NEVER),
             calls: Cell::new(0),
@@ -81,13 +84,13 @@ impl Loaded {
         }
     }
 
-    /// Hands the files to Lua one by one. That is not on the role's time.
+    /// Hands the files to Lua one by one, and the configuration. That is not on the role's time.
     fn unpack(&self, package: &Package) -> Result<(), Raised> {
         for (path, content) in entries(&package.0)? {
             fiber::sleep_zero();
             LUA.call(c"add_file", &[Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)])?;
         }
-        Ok(())
+        self.show_config(&self.manifest().config)
     }
 
     /// Stops it, and interrupts what still runs.
@@ -107,9 +110,22 @@ impl Loaded {
         self.is_started.get() && self.life.get().is_some_and(Group::is_open)
     }
 
-    /// Whether `start` or `stop` is under way, and it is not they who ask.
-    pub(super) fn is_changing(&self) -> bool {
-        !self.is_started.get() && self.life.get().is_some_and(|life| Group::current() != Some(life))
+    /// Whether functions and handlers may run. Where it is placed they rely on `start`, so only that may call them earlier.
+    pub fn is_ready(&self) -> bool {
+        self.is_started.get() || self.life.get().map_or(!self.is_placed.get(), |life| Group::current() == Some(life))
+    }
+
+    /// For `role_config()`.
+    fn show_config(&self, config: &Config) -> Result<(), Raised> {
+        LUA.call(c"set_config", &[Arg::Number(self.group.0), Arg::Bytes(&config.revealed())]).map(drop)
+    }
+
+    /// Has it loaded with this configuration, and not started.
+    pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), Trouble> {
+        self.stop();
+        self.is_placed.set(false);
+        self.config.replace(config.clone());
+        self.show_config(config).map_err(|raised| trouble("configure", &raised.error))
     }
 
     fn run(
@@ -145,6 +161,8 @@ impl Loaded {
     }
 
     fn tend(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
+        self.is_placed.set(true);
+        self.show_config(config).map_err(|raised| trouble("configure", &raised.error))?;
         let is_changed = *self.config.borrow() != *config;
         if !self.is_started() || is_changed && !self.manifest().hooks.contains("configure") {
             self.stop();

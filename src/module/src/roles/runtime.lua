@@ -10,8 +10,8 @@ local HOOKS = {'start', 'stop', 'configure', 'check', 'validate'}
 local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'replace', 'replace_object', 'upsert',
     'upsert_object'}
 
---- What `init.lua` returned, and the files by their paths.
-local roles, files = {}, {}
+--- What `init.lua` returned, and what it was given: {files = {path = content}, config}.
+local roles, given = {}, {}
 
 --- What `compute` and handlers end an attempt with.
 local Task = {
@@ -57,13 +57,17 @@ local function offers(role)
 end
 
 function runtime.add_file(key, path, content)
-    files[key] = files[key] or {}
-    files[key][path] = content
+    given[key] = given[key] or {files = {}}
+    given[key].files[path] = content
+end
+
+function runtime.set_config(key, config)
+    given[key].config = msgpack.decode(config)
 end
 
 --- Runs `init.lua`; returns what it offers.
 function runtime.load(key, name)
-    local role = sandbox.new(name, files[key], key)('init')
+    local role = sandbox.new(name, given[key], key)('init')
     if type(role) ~= 'table' then
         script.raise('CONFIG', 'init.lua returns no table (hint: end it with `return %s`)', name)
     end
@@ -72,7 +76,7 @@ function runtime.load(key, name)
 end
 
 function runtime.unload(key)
-    roles[key], files[key] = nil, nil
+    roles[key], given[key] = nil, nil
 end
 
 --- One step of the life cycle. It fails by raising, or by returning false or nil and a reason.

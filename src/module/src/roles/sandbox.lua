@@ -64,8 +64,8 @@ local function libraries(key)
     }
 end
 
---- Compiles the files of a role, {path = content}, and returns its `require`. `key` is the number of its group.
-function sandbox.new(name, files, key)
+--- Compiles the files that a role is given, and returns its `require`. `key` is the number of its group.
+function sandbox.new(name, given, key)
     local loaded, chunks = libraries(key), {}
     local env = setmetatable({package = overlay(package, {loaded = loaded, preload = chunks})}, {__index = _G})
     for _, library in ipairs({'string', 'table', 'math', 'os', 'jit'}) do
@@ -87,7 +87,12 @@ function sandbox.new(name, files, key)
         local own = module:gsub('/', '.'):gsub('^' .. name .. '%.', '')
         own = chunks[own] and own or chunks[own .. '.init'] and own .. '.init'
         if not own then
-            return loaded[module] or require(module)
+            local is_found, library = pcall(function() return loaded[module] or require(module) end)
+            if not is_found then
+                local reason = tostring(library):gsub('^picodata%.sandbox:%d+: ', ''):gsub(':?\n.*', '')
+                error(('the role has no %s.lua; on this machine: %s'):format(module:gsub('%.', '/'), reason), 2)
+            end
+            return library
         elseif loaded[own] == nil then
             local result = chunks[own](own)
             loaded[own] = result or loaded[own] or true
@@ -97,10 +102,14 @@ function sandbox.new(name, files, key)
 
     --- The content of a file of the role; nil when it has none of this path.
     function env.role_file(path)
-        return files[path]
+        return given.files[path]
     end
 
-    for path, content in pairs(files) do
+    function env.role_config()
+        return given.config
+    end
+
+    for path, content in pairs(given.files) do
         local module = path:match('^(.*)%.lua$')
         if module ~= nil then
             -- Lua may have any bytes in its strings.

@@ -29,7 +29,7 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s Policy> {
             let names = state.programs.manifests().flat_map(|manifest| manifest.tasks.keys());
             let names = names.chain(state.schema.routines.keys()).map(String::as_str).filter(|known| *known != name);
             let mut error = missing(Code::NoSuchFunction, "handler for the task", name, names);
-            error.hint.get_or_insert_with(|| "declare it in the `tasks` of a role, or name a procedure".into());
+            error.hint.get_or_insert_with(|| "name one of the `tasks` of a role as ROLE.TASK, or a procedure".into());
             Err(error)
         }
     }

@@ -21,7 +21,9 @@ use wire::message::decode;
 pub const DOOR: &str = "picodata.peer.tasks";
 pub type Answers = Vec<Result<ByteBuf>>;
 
-const PARCEL_REQUESTS_MAX: usize = 256;
+/// Few enough that the log and the replicas work on one parcel while the master runs the next.
+const PARCEL_REQUESTS_MAX: usize = 64;
+const FIBERS_MAX: usize = 256;
 const PARCEL_BYTES_MAX: usize = 1 << 20;
 
 /// Requests that leave together.
@@ -58,8 +60,12 @@ impl Parcel {
             answered: Event::new()?,
         });
         let leaving = Rc::clone(&parcel);
-        // It runs after the fibers that are ready now.
-        fiber::spawn("pico_parcel", move || leaving.leave())?;
+        let ahead = OPEN.with_borrow(|open| open.iter().filter(|other| Rc::ptr_eq(&other.target, target)).count());
+        // It runs after the fibers that are ready now, and a turn after the parcel before it.
+        fiber::spawn("pico_parcel", move || {
+            (0..ahead).for_each(|_| fiber::sleep_zero());
+            leaving.leave();
+        })?;
         OPEN.with_borrow_mut(|open| open.push(Rc::clone(&parcel)));
         Ok(parcel)
     }
@@ -159,6 +165,6 @@ impl Router {
     pub fn ask_all(&'static self, requests: Vec<Request>, deadline: Deadline) -> Result<Vec<Result<Vec<u8>>>> {
         let ask =
             |request: Request| -> Task<_> { Box::new(move || self.ask(model::access::ADMIN, &request, deadline)) };
-        side_by_side::run("pico_requests", PARCEL_REQUESTS_MAX, requests.into_iter().map(ask).collect())
+        side_by_side::run("pico_requests", FIBERS_MAX, requests.into_iter().map(ask).collect())
     }
 }

@@ -212,10 +212,10 @@ impl Store for Part<'_, '_> {
         }
         let (bucket, mut operation) = (ledger.bucket(id), Vec::with_capacity(bytes + 32));
         let mut new = new.map(|new| Task { bucket, ..new.clone() });
-// History gives way when memory is short. A follow-up has to stay for a while, but its arguments need not.
-if let Some(done) = new.as_mut().filter(|new| new.state == State::Done && new.link().is_some()) {
-done.args.take_if(|_| ledger.master.agenda.borrow().bytes() > ledger.bytes_max / 2);
-}
+        // History gives way when memory is short. A follow-up has to stay for a while, but its arguments need not.
+        if let Some(done) = new.as_mut().filter(|new| new.state == State::Done && new.link().is_some()) {
+            done.args.take_if(|_| ledger.master.agenda.borrow().bytes() > ledger.bytes_max / 2);
+        }
         let verb = if new.is_some() { Verb::Replace } else { Verb::Delete };
         write_op_head(&mut operation, verb, FLAG_NO_RETURN, &ledger.table.layout.table, 1);
         match &new {

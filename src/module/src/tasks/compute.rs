@@ -138,11 +138,16 @@ fn compute(task: &Task, token: Token) -> Request {
     else {
         return Request::Release(token);
     };
-    let deadline = Deadline::after_ms(task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT));
+    let timeout_ms = task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT);
+    let deadline = Deadline::after_ms(timeout_ms);
     let storable = |result: Vec<u8>| Ok(payload::check("the result of compute", &result).map(|_| result)?);
     match loaded.compute(task, deadline).and_then(storable) {
         Ok(result) => Request::Finish { token, result: result.into(), statements: EMPTY_ARRAY.to_vec().into() },
         Err(_) if !loaded.may_compute() || task.at_most_once && deadline.has_passed() => Request::Release(token),
+        Err(raised) if deadline.has_passed() => {
+            let hint = format!("the task's option timeout is {} s", timeout_ms as f64 / 1e3);
+            Request::Fail { token, failure: raised.error.with_hint(hint).into() }
+        }
         Err(raised) => Request::Fail { token, failure: failure(raised) },
     }
 }

@@ -120,13 +120,14 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     let options = Options::read(args.optional()?, &[&["queue", "max", "wait", "lease", "worker"]])?;
     args.end()?;
     let name = options.name("worker")?.map_or_else(|| format!("a worker at {}", node.me.name), str::to_owned);
+    let queue = options.name("queue")?.unwrap_or(DEFAULT_QUEUE);
     let claim = Claim {
-        want: Want::Outside { queue: options.name("queue")?.unwrap_or(DEFAULT_QUEUE).to_owned() },
+        want: Want::Outside { queue: queue.to_owned() },
         worker: Worker { name, incarnation: None },
         count_max: options.integer("max", 1..=256)?.unwrap_or(1),
         lease_ms: options.duration_ms("lease", 0.001..=7.0 * DAY_S)?,
     };
-    check_worker(&node.state(), by)?;
+    check_worker(&node.state(), queue, by)?;
     let exchange = Exchange::of(&claim.want, by)?;
     let tasks = match options.duration_ms("wait", 0.0..=3_600.0)?.unwrap_or(0) {
         0 => exchange.claim_now(&claim)?,
@@ -144,12 +145,13 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Errors: `AccessDenied` for a user who may do none of the tasks for outside workers, and would wait in vain.
-fn check_worker(state: &catalog::State, by: RoleId) -> Result<()> {
+fn check_worker(state: &catalog::State, queue: &str, by: RoleId) -> Result<()> {
     let handlers = state.programs.manifests().flat_map(|manifest| &manifest.tasks);
     let outside = handlers.filter(|(_, handler)| handler.kind == HandlerKind::Outside);
-    let mut verdicts = outside.map(|(name, _)| state.judge_execute(by, name));
-    let first = verdicts.next().unwrap_or(Ok(()));
-    first.or_else(|denied| verdicts.find(Result::is_ok).unwrap_or(Err(denied)))
+    let verdicts = outside.map(|(name, handler)| (state.judge_execute(by, name), handler.policy.queue.as_deref()));
+    // A refusal names a task of this queue, if one belongs to it.
+    let best = verdicts.min_by_key(|(verdict, of)| (verdict.is_err(), of.unwrap_or(DEFAULT_QUEUE) != queue));
+    best.map_or(Ok(()), |(verdict, _)| verdict)
 }
 
 fn token_of(args: &mut Args<'_>) -> Result<Token> {

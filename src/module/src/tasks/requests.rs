@@ -4,7 +4,7 @@ use super::batch::{self, Batch, Part};
 use super::handler::Ending;
 use super::master::{self, Master};
 use super::runner;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, clock};
 use crate::node::TIMEOUT_DEFAULT;
 use crate::query::handlers::ProcedureCall;
 use crate::roles;
@@ -208,7 +208,8 @@ impl Job {
         let mut task = batch.attempt(|part| held(part, token, self.by))?;
         if task.state != State::Done {
             policy_of(&batch.ledger.state, &task.name)?;
-            let loaded = roles::serving(&task.name).ok_or_else(|| not_loaded(&task))?;
+            let loaded =
+                roles::serving(&task.name).filter(|loaded| loaded.is_ready()).ok_or_else(|| not_loaded(&task))?;
             let has_apply = loaded.manifest().tasks.get(&task.name).ok_or_else(|| not_loaded(&task))?.has_apply;
             let statements = Some((statements, self.by));
             let ending = Ending { stored: &task, attempt: task.clone(), statements, is_irrevocable: false };
@@ -223,7 +224,7 @@ impl Job {
 }
 
 fn not_loaded(task: &Task) -> Error {
-    Error::new(Code::NotReady, format!("the master of the task has no version with {} just now", task.name))
+    Error::new(Code::NotReady, format!("the master of the task has no healthy version with {} just now", task.name))
 }
 
 /// The lanes that a worker of this user takes.
@@ -246,15 +247,16 @@ pub fn describe(master: &Master, task: &Task, by: RoleId) -> Vec<u8> {
 }
 
 pub fn waits_for(master: &Master, state: &catalog::State, task: &Task) -> String {
-    let (name, queue) = (&task.name, task.queue());
+    let (name, queue, is_early) = (&task.name, task.queue(), task.at_us > clock::wall_us());
     match (master.agenda.borrow().obstacle(task), state.programs.handler(name).map(|handler| handler.kind)) {
-        _ if task.at_us > crate::host::clock::wall_us() => "its time, run_at".into(),
+        _ if is_early && task.attempt > 0 => format!("attempt {}", task.attempt + 1),
+        _ if is_early => "its time, run_at".into(),
         (Some(Obstacle::Earlier(id)), _) => format!("the end of task {id}, which came before it"),
         (Some(Obstacle::Paused), _) => format!("queue \"{queue}\" to be resumed"),
         (Some(Obstacle::Limit), _) => format!("a place among the running tasks of queue \"{queue}\""),
         (None, Some(HandlerKind::Outside)) => format!("a worker that claims from queue \"{queue}\""),
         (None, Some(HandlerKind::Compute)) => format!("an instance that runs {name} and has room"),
         _ if runner::role_of(name).is_some() || is_procedure(state, name) => "its turn".into(),
-        _ => format!("a version with the handler {name} on instance {}", master.node.me.name),
+        _ => format!("a healthy version with the handler {name} on instance {}", master.node.me.name),
     }
 }

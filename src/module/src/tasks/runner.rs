@@ -26,8 +26,9 @@ const SEND_MS: u64 = 10_000;
 /// The version of a role that runs this handler as one transaction here.
 pub fn role_of(handler: &str) -> Option<Rc<Loaded>> {
     let kind = |loaded: &Loaded| loaded.manifest().tasks.get(handler).map(|handler| handler.kind);
-    roles::serving(handler)
-        .filter(|loaded| kind(loaded) == Some(HandlerKind::Transaction) && !roles::memory::is_short())
+    roles::serving(handler).filter(|loaded| {
+        kind(loaded) == Some(HandlerKind::Transaction) && loaded.is_ready() && !roles::memory::is_short()
+    })
 }
 
 /// The lanes that this master can run, of suspects or of the others.

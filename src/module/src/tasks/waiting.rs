@@ -84,7 +84,9 @@ fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: D
                 State::Running => "still runs".into(),
                 _ => format!("still waits for {}", requests::waits_for(master, &master.node.state(), &task)),
             };
-            return Err(Error::new(Code::Timeout, format!("task {id} {doing}")));
+            let error = task.error.as_ref().filter(|_| requests::is_trusted(&master.node.state(), by, &task));
+            let cause = error.map_or_else(String::new, |error| format!(", after {error}"));
+            return Err(Error::new(Code::Timeout, format!("task {id} {doing}{cause}")));
         }
     }
 }

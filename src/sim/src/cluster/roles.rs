@@ -80,6 +80,7 @@ impl World {
             process.tenant.read = (context, now_ms);
             self.put(number, Input::Read(context))?;
         }
+        self.report.turns += u64::from(turn.is_some());
         turn.map_or(Ok(()), |turn| self.propose(number, change(turn)))?;
         match self.holders()[..] {
             [first, second, ..] => {

@@ -51,6 +51,8 @@ pub struct Report {
     pub moves: u64,
     /// Tasks that are done in the end.
     pub tasks: u64,
+    /// Steps that instances proposed in roll-outs.
+    pub turns: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -213,7 +215,7 @@ impl World {
                 disk: super::journal::Journal::default(),
                 run: Run::Down,
                 starts: 0,
-                reads: Format::FIRST,
+                reads: if self.options.has_programs { Format::NEWEST } else { Format::FIRST },
                 frozen_until_us: 0,
                 tick_us: self.rng.range(45_000, 55_000),
                 clock,

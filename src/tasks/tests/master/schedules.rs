@@ -63,6 +63,7 @@ fn missed_periods_run_as_the_schedule_says() {
     let clock = [60, 270, 100, 270, 301];
     assert_eq!(fired("last", &clock), [1, 4, 5]);
     assert_eq!(fired("all", &clock), [1, 2, 3, 4, 5]);
+    assert_eq!(fired("all", &[120]), [1, 2]);
     assert_eq!(fired("none", &clock), [1, 5]);
     assert_eq!(fired("last", &[3_000_000_059]), [50_000_000]);
 }

@@ -206,8 +206,9 @@ impl Store for Part<'_, '_> {
         let Some(id) = old.or(new).map(Task::id) else { return Ok(()) };
         let (ledger, bytes) = (&mut *self.ledger, new.map_or(0, Task::bytes));
         let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
-        // What has begun gets some more room than what is new.
-        if growth > GROWTH_BYTES_FREE || old.is_none() && new.is_some_and(|new| new.state == State::Outgoing) {
+        // What has begun gets some more room than a new task, which `admit` has judged.
+        let is_outgoing = new.is_some_and(|new| new.state == State::Outgoing);
+        if is_outgoing || old.is_some() && growth > GROWTH_BYTES_FREE {
             ledger.check_memory(growth, ledger.bytes_max / 2)?;
         }
         let (bucket, mut operation) = (ledger.bucket(id), Vec::with_capacity(bytes + 32));

@@ -198,6 +198,8 @@ function Reader:next()
                 local taken, line, column = self:take(at)
                 local text = taken:sub(1, -2):match('^.*%S')
                 if text then return {text = text, line = line, column = column} end
+                -- A command may follow an empty statement.
+                return self:next()
             end
         end
         at = self.text:find("[;'\"$/-]", self.at)

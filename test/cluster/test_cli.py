@@ -63,6 +63,11 @@ def test_statements_come_from_the_command_line_or_standard_input(shop):
     assert status == 0 and "sharded" in out and "integer" in out and "i2" in out, out + err
 
 
+def test_a_command_may_follow_an_empty_statement(shop):
+    status, out, err = run("sql", address(shop[0]), text=";\n\\d t\nSELECT 1;\n")
+    assert (status, err) == (0, "") and "integer" in out
+
+
 def test_a_transaction_is_sent_as_one(shop):
     shop[0].sql("CREATE TABLE account (id INT PRIMARY KEY, n INT NOT NULL CHECK (n >= 0))")
     shop[0].sql("INSERT INTO account VALUES (1, 5)")

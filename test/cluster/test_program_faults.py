@@ -292,3 +292,14 @@ def test_follow_ups_that_fill_the_memory_of_tasks_still_arrive(workshop):
     db.call("task.set_queue", "narrow", {"waiting_max": 100})
     db.call("task.resume", "narrow")
     wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)
+
+
+def test_global_rows_that_were_refused_do_not_count_as_migrated_at_the_next_leader(workshop, tmp_path):
+    file = tmp_path / "failpoints"
+    cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
+    db = cluster.pick()[2]
+    db.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    db.sql("INSERT INTO g VALUES (1)")
+    file.write_text("migration.step_done exit")
+    refusal("ROLE_FAILED", deploy, db, "r", more={"migrations/1.sql": "INSERT INTO g VALUES (2), (1)"})
+    assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]

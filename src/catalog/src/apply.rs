@@ -89,7 +89,7 @@ impl State {
         match self.check_guard(entry).and_then(|()| self.apply_op(index, &entry.op)) {
             Ok(mut changes) => {
                 if let Guard::Migration { role, .. } = &entry.guard {
-                    self.write_receipt(role);
+                    self.write_receipt(role, &entry.op);
                     changes.push(Change::Programs);
                 }
                 if changes.iter().any(Change::makes_version) {

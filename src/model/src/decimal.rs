@@ -18,7 +18,13 @@ pub const DIGITS_MAX: usize = 38;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Decimal {
     pub unscaled: i128,
+    #[serde(deserialize_with = "read_scale")]
     pub scale: u8,
+}
+
+fn read_scale<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<u8, D::Error> {
+    let scale = Some(u8::deserialize(from)?).filter(|scale| usize::from(*scale) <= DIGITS_MAX);
+    scale.ok_or_else(|| serde::de::Error::custom("a decimal has too many places"))
 }
 
 impl Decimal {
@@ -319,6 +325,9 @@ mod tests {
 
     #[test]
     fn what_is_no_decimal_is_refused() {
+        use serde::de::value::{Error, SeqDeserializer};
+        let stored = |scale: u8| Decimal::deserialize(SeqDeserializer::<_, Error>::new([1, scale].into_iter()));
+        assert!(stored(38).is_ok() && stored(39).is_err());
         for text in ["", "-", ".", "1.2.3", "abc", "1e", "1e99", "1e-99", &"9".repeat(39)] {
             assert!(text.parse::<Decimal>().is_err(), "{text}");
         }

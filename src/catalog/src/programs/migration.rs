@@ -28,6 +28,8 @@ pub enum Receipt {
     Applied,
     /// As this schema change, which may be aborted yet.
     Prepared(SchemaId),
+    /// As rows of a global table at this index of the log, which the table may have refused.
+    Rows(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -219,8 +221,11 @@ impl State {
     }
 
     /// Notes that such an entry was applied.
-    pub(crate) fn write_receipt(&mut self, role: &str) {
-        let receipt = self.schema.prepared.get(&self.index).map_or(Receipt::Applied, |id| Receipt::Prepared(*id));
+    pub(crate) fn write_receipt(&mut self, role: &str, op: &Op) {
+        let receipt = match op {
+            Op::GlobalWrite { .. } => Receipt::Rows(self.index),
+            _ => self.schema.prepared.get(&self.index).map_or(Receipt::Applied, |id| Receipt::Prepared(*id)),
+        };
         let rollout = self.programs.make_mut().roles.get_mut(role).and_then(|role| role.make_mut().rollout.as_mut());
         if let Some(Stage::Migrating(script)) = rollout.map(|rollout| &mut rollout.stage) {
             script.receipt = Some(receipt);

@@ -103,7 +103,7 @@ fn write_replicaset(state: &State, replicaset: &Replicaset, out: &mut Vec<u8>) {
     let map = state.placement.map(&replicaset.tier);
     let buckets = map.map_or(0, |map| {
         let owned = map.ranges().iter().filter(|range| range.replicaset == replicaset.name);
-        owned.map(|range| u64::from(range.buckets.last - range.buckets.first) + 1).sum()
+        owned.map(|range| u64::from(range.buckets.count())).sum()
     });
     write_map_len(out, 7);
     text(out, "name", Some(replicaset.name.as_str()));

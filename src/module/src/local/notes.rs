@@ -26,6 +26,11 @@ pub const FORCED_KEY: &str = "forced";
 /// The last term whose master this instance followed or was.
 pub const SEEN_KEY: &str = "seen";
 
+/// The last index of the log at which global rows of a role's migration were written here, or refused.
+pub fn migration_key(role: &str, are_written: bool) -> String {
+    format!("migration {} {role}", if are_written { "written" } else { "refused" })
+}
+
 /// Writes a note of a number. Yields; whatever was received before is in the log when it returns.
 pub fn write_number(key: &str, number: u64) -> Result<()> {
     write(key, &number.to_be_bytes())

@@ -3,6 +3,7 @@
 use super::loaded::trouble;
 use super::package::{self, Effect, Package};
 use crate::host::{Deadline, failpoint, fiber};
+use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::query::{self, Once};
 use catalog::programs::migration::{Progress, Receipt, Script};
@@ -106,6 +107,7 @@ impl<'a> Runner<'a> {
                 let is_over = state.schema.finished_last() >= id;
                 is_over.then(|| state.schema.finished.get(&id) == Some(&None))
             })?,
+            Some(Receipt::Rows(index)) => are_written(self.role, index)?,
             receipt => receipt.is_some(),
         };
         if has_run {
@@ -141,9 +143,15 @@ fn overtaken() -> Error {
     Error::new(Code::Cancelled, "another instance has taken it over")
 }
 
-/// Not after a conflict or a lack of memory: rows of a global table leave their receipt also when they are refused.
+/// Errors: `Unknown` when this instance got the rows from a snapshot, or held them for their table.
+fn are_written(role: &str, index: u64) -> Result<bool> {
+    let is_noted = |outcome: &bool| notes::read_number(&notes::migration_key(role, *outcome)) == Ok(index);
+    let unknown = || Error::new(Code::Unknown, "the new Raft leader does not know whether the rows were written");
+    [true, false].into_iter().find(is_noted).ok_or_else(unknown)
+}
+
 fn may_pass(code: Code) -> bool {
-    code == Code::Unknown || code.is_retryable() && !matches!(code, Code::Conflict | Code::Storage)
+    code == Code::Unknown || code.is_retryable()
 }
 
 fn finds_nothing(code: Code) -> bool {

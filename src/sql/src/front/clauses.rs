@@ -8,8 +8,8 @@ use crate::syntax::{PUBLIC, fold};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
-    Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor, TableAlias,
-    TableFactor, With,
+    AccessExpr, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor,
+    TableAlias, TableFactor, With,
 };
 
 /// Calls of functions that SQL does not list get the schema's name, unless the text is `stored`: the engine wrote its
@@ -117,6 +117,22 @@ impl walk::Change for Clauses {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
+            // The parser reads `public.f(x)[1]` as a field of `public`.
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                if let (Expr::Identifier(schema), [AccessExpr::Dot(Expr::Function(function)), _, ..]) =
+                    (&**root, &mut access_chain[..])
+                {
+                    function.name.0.insert(0, ObjectNamePart::Identifier(schema.clone()));
+                    if let AccessExpr::Dot(call) = access_chain.remove(0) {
+                        **root = call;
+                    }
+                }
+                // Only a field's name can follow a dot otherwise.
+                refuse(
+                    access_chain.iter().any(|part| matches!(part, AccessExpr::Dot(Expr::Function(_)))),
+                    "a call behind a dot",
+                )
+            }
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
                 // What is none of SQL's functions may be one of the users'.
                 [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {
@@ -186,6 +202,17 @@ fn alias(alias: Option<&TableAlias>) -> Result<()> {
 mod tests {
     use crate::front::parse;
     use model::Code;
+
+    #[test]
+    fn a_call_with_a_subscript_gets_its_schema_once() {
+        let qualified = r#"SELECT "public".f(1)[2]"#;
+        for text in ["SELECT f(1)[2]", qualified] {
+            let crate::front::Statement::Query(query) = crate::front::parse(text).unwrap().statement else {
+                panic!("{text}")
+            };
+            assert_eq!(query.to_string(), qualified);
+        }
+    }
 
     #[test]
     fn what_nobody_carries_out_is_refused() {

@@ -10,6 +10,7 @@ mod programs;
 mod raft_logs;
 mod raft_messages;
 mod requests;
+mod submissions;
 mod tables;
 mod values;
 
@@ -21,4 +22,5 @@ macro_rules! targets {
 
 pub const TARGETS: &[Target] = targets! {
     frames values requests operations programs options log_files catalog_entries catalog_states raft_logs raft_messages
+    submissions
 };

@@ -6,11 +6,12 @@
 
 use crate::host::{Event, Transaction, Tuple, audit, failpoint};
 use crate::local::format;
+use crate::local::notes;
 use crate::node::raft::disk;
 use crate::node::raft::held::{Held, Kind};
 use crate::node::raft::snapshot::{self, Contents, RowsAt};
 use catalog::op::BATCHES;
-use catalog::{Change, Entry, InstanceState, Op, Outcome, Shared, State};
+use catalog::{Change, Entry, Guard, InstanceState, Op, Outcome, Shared, State};
 use consensus::{Committed, Log, Membership, Payload, Persist, Position};
 use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
 use std::cell::RefCell;
@@ -328,7 +329,10 @@ impl Machine {
                     self.held.add(table, position.index, &noted, &changes)?;
                     applied.is_held = true;
                 } else {
-                    applied.rows = Some(self.write_rows(definition, &changes)?);
+                    let rows = applied.rows.insert(self.write_rows(definition, &changes)?);
+                    if let Guard::Migration { role, .. } = &decoded.guard {
+                        notes::write_number(&notes::migration_key(role, rows.is_ok()), position.index)?;
+                    }
                 }
             }
             for change in made {

@@ -250,7 +250,7 @@ fn rows_here(scan: &ScanExec, site: &Site) -> Option<(u64, u32)> {
     let count = site.schema.bucket_count(tier)?;
     // A plan that is only shown runs nowhere.
     let Some(buckets) = site.buckets.get(&scan.id) else { return Some((rows, count)) };
-    let here: u64 = buckets.iter().map(|range| u64::from(range.last - range.first) + 1).sum();
+    let here: u64 = buckets.iter().map(|range| u64::from(range.count())).sum();
     Some((rows.saturating_mul(here) / u64::from(count.max(1)), count))
 }
 

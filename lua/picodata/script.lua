@@ -40,6 +40,7 @@ function script.decode(bytes, first_line)
                 if not is_read then error(('the text is not the %s that it says to be'):format(encoding), 0) end
                 bytes = text
             end
+            break
         end
     end
     local length, wrong_at = utf8.len(bytes)

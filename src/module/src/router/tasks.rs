@@ -1,5 +1,5 @@
-//! Requests about tasks on their way to the masters of their buckets. All that one loop turn has for a master travel as
-//! one call, and are one transaction there.
+//! Requests about tasks on their way to the masters of their buckets. What one loop turn has for a master travels in
+//! parcels, each of which is one call and one transaction there.
 
 use super::execute::no_master;
 use super::{Master, Router, TableRoute, Target, peer};

@@ -89,6 +89,8 @@ impl Function {
     fn call(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let is_constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) && !args.args.is_empty();
         let rows = if is_constant { 1 } else { args.number_rows };
+        // Nothing has checked a call that was read from the plan of another instance.
+        self.coerce_types(&args.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
         check_bounds(self.name, &args)?;
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
         let result = (self.run)(&arrays, &args)?;

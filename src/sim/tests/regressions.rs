@@ -27,3 +27,13 @@ fn a_stray_instance_that_was_ready_does_not_trust_what_it_knows_of_its_vote() {
         }
     }
 }
+
+/// The simulator's own couriers repeated deliveries faster than one key took them.
+#[test]
+fn requests_about_tasks_come_to_an_end() {
+    for seed in [3337, 3418] {
+        if let Err(failure) = cluster::run(Options { has_programs: true, ..Options::new(seed) }) {
+            panic!("{failure}");
+        }
+    }
+}

@@ -69,8 +69,10 @@ impl World {
         if leader.state.schema.pending.is_some() {
             return Some("a schema change is pending".into());
         }
-        if self.options.has_programs && !self.are_tasks_over() {
-            return Some("tasks are not over".into());
+        if self.options.has_programs
+            && let Some(left) = self.tasks_left()
+        {
+            return Some(left);
         }
         if !self.is_role_at_rest(&leader.state) {
             return Some("the role is being deployed, or does not run".into());

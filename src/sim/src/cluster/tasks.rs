@@ -34,7 +34,7 @@ struct Desk {
 }
 
 /// What may be done once a transaction is acknowledged.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 enum Next {
     Answer(Id),
     Finish(Rc<Task>),
@@ -247,7 +247,11 @@ impl World {
             Next::Deliver(outgoing) => outgoing.link().ok_or("a follow-up has no destination")?,
             Next::Unlink(id) => *id,
         };
-        self.tasks.requests.entry(to.home as Key).or_default().push(next);
+        // A courier repeats a request only when it got no answer, which takes a fault.
+        let (may_repeat, requests) = (!self.is_healed(), self.tasks.requests.entry(to.home as Key).or_default());
+        if may_repeat || !requests.contains(&next) {
+            requests.push(next);
+        }
         Ok(())
     }
 
@@ -257,9 +261,12 @@ impl World {
         (0..KEYS).map(|key| Some(self.desk(master(key)?.number, key).cloned().unwrap_or_default())).collect()
     }
 
-    pub fn are_tasks_over(&self) -> bool {
-        let is_idle = |desk: &Rc<Desk>| !desk.rows.values().any(|task| is_open(&task));
-        self.tasks.requests.values().all(Vec::is_empty) && self.desks().is_some_and(|desks| desks.iter().all(is_idle))
+    /// What is left to do, if anything.
+    pub fn tasks_left(&self) -> Option<String> {
+        let Some(desks) = self.desks() else { return Some("a key of tasks has no master".into()) };
+        let open = desks.iter().flat_map(|desk| desk.rows.values()).filter(is_open).count();
+        let requests: usize = self.tasks.requests.values().map(Vec::len).sum();
+        (open + requests > 0).then(|| format!("{open} tasks are not over, and {requests} requests on their way"))
     }
 
     /// The last look at tasks.

@@ -406,7 +406,7 @@ fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
     node.facts.incarnation.set(incarnation);
     node.facts.changed.notify_all();
     node.mastership.wake();
-    history::wake();
+    history::wake(node);
     let state = node.wait_for(deadline, "the cluster to see this instance online", |state| {
         let state = state.topology.instances.get(&node.me.name)?.state;
         matches!(state, InstanceState::Online | InstanceState::Expelled).then_some(state)

@@ -97,9 +97,11 @@ pub fn is_stray() -> bool {
 }
 
 /// Has the fiber look whether the rows are still of the history.
-pub fn wake() {
+pub fn wake(node: &Node) {
     if let Ok(lineage) = get() {
         lineage.due.wake();
+        // Where it waits once the instance has diverged, which may be found before the incarnation is known.
+        node.raft.changed.notify_all();
     }
 }
 
@@ -259,7 +261,7 @@ fn diverged(node: &Node, reason: String) -> Error {
         *lineage.stray.borrow_mut() = Some(reason);
         lineage.has_tail.set(true);
         node.facts.changed.notify_all();
-        wake();
+        wake(node);
     }
     error
 }

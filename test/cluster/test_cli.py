@@ -178,6 +178,12 @@ def test_a_script_is_read_as_people_save_it(shop, tmp_path, script):
         assert (done.returncode, done.stderr) == (0, b"") and "Köln" in done.stdout.decode()
 
 
+def test_only_the_first_byte_order_mark_counts(shop):
+    script, words = b"\xef\xbb\xbf\xfe\xff" + "SELECT 1;".encode("utf-16-be"), [PROGRAM, "sql", address(shop[0])]
+    done = subprocess.run(words, input=script, env=environment(), capture_output=True, timeout=60)
+    assert done.returncode != 0 and b"0xFE" in done.stderr
+
+
 def test_a_script_that_can_not_be_read_runs_no_statement(shop, tmp_path):
     file = tmp_path / "city.sql"
     file.write_bytes(b"CREATE TABLE city (name TEXT PRIMARY KEY);\n" + saved("cp1252"))

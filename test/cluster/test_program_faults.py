@@ -303,3 +303,23 @@ def test_global_rows_that_were_refused_do_not_count_as_migrated_at_the_next_lead
     file.write_text("migration.step_done exit")
     refusal("ROLE_FAILED", deploy, db, "r", more={"migrations/1.sql": "INSERT INTO g VALUES (2), (1)"})
     assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]
+
+
+def test_one_takes_its_computations_along_and_is_upgraded_where_the_new_version_belongs(workshop):
+    db, other = workshop.cluster(2).start()
+    code = """role.tasks.a = {compute = function()
+        rawset(outside, 'computing', fiber.self())
+        fiber.sleep(me() == 'i1' and 1000 or 0)
+        return me()
+    end}"""
+    db.call("set_labels", db.name, {"kind": "old"})
+    deploy(db, "r", code, place={"copies": "one", "labels": {"kind": "old"}})
+    task = submit(db, "r.a", timeout=1000)
+    wait_until(lambda: db.eval("return rawget(_G, 'computing') ~= nil")[0], "the computation")
+    db.call("set_labels", other.name, {"kind": "old"})
+    db.call("set_labels", db.name, {"kind": "new"})
+    assert ended(db, task)["result"] == other.name
+    assert db.eval("return computing:status()")[0] == "dead"
+    code += " function role.start() assert(me() == 'i1') end"
+    deploy(db, "r", code, "2", place={"copies": "one", "labels": {"kind": "new"}})
+    assert running_on(db, "r") == {db.name}

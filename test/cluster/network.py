@@ -100,6 +100,8 @@ class Network:
         self.cuts.clear()
 
     def close(self):
-        for namespace in self.namespaces:
+        for i, namespace in enumerate(self.namespaces):
+            # The kernel removes the links of a deleted namespace later, when the next network may want their names.
+            subprocess.run(["ip", "link", "del", f"{self.tag}o{i}"], capture_output=True)
             subprocess.run(["ip", "netns", "del", namespace], capture_output=True)
         subprocess.run(["ip", "link", "del", self.bridge], capture_output=True)

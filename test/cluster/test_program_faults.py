@@ -225,6 +225,9 @@ def test_tokens_keys_computations_and_schedules_outlast_their_master(workshop, e
     later, _ = submit(db, "w.add", key, delay=1000), submit(db, "w.outside", key)
     token = db.call("task.claim")[0]["token"]
     in_state(db, slow, "running")
+    text = """SELECT extract(epoch FROM CAST(substr(idempotency_key, 3) AS TIMESTAMPTZ))
+        FROM _pico_task WHERE task = 'w.tick'"""
+    wait_until(lambda: db.sql(text), "a period at the old master")
     if event == "death":
         master.kill()
     else:
@@ -236,10 +239,8 @@ def test_tokens_keys_computations_and_schedules_outlast_their_master(workshop, e
     db.call("task.retry", later)
     assert [ended(db, task)["state"] for task in (slow, later)] == ["done", "done"]
     assert (total(db), notes(db, "w")) == (4, ["computed"])
-    text = """SELECT extract(epoch FROM CAST(substr(idempotency_key, 3) AS TIMESTAMPTZ))
-        FROM _pico_task WHERE task = 'w.tick'"""
     now = time.time()
-    wait_until(lambda: max(db.sql(text) or [[0]])[0] > now, "a period at the new master")
+    wait_until(lambda: max(db.sql(text))[0] > now, "a period at the new master")
     assert {round(float(b - a), 3) for (a,), (b,) in itertools.pairwise(sorted(db.sql(text)))} == {0.1}
 
 

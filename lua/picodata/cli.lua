@@ -18,16 +18,20 @@ local DEFAULT_HOST, DEFAULT_PORT = '127.0.0.1', '3301'
 local USAGE = [[
 picodata run FILE.yaml                run an instance; the file holds the options of picodata.start
 picodata sql [ADDRESS] [-c TEXT]      an SQL prompt; or run TEXT, or a script from standard input, up to the first
-                                      error, and with --force beyond
-picodata status [ADDRESS]             instances and replicasets; ends with 3 while there is no leader,
+                                      error, and with --force beyond; --dry-run only explains each statement
+picodata status [ADDRESS]             instances, replicasets and work; ends with 3 while there is no leader,
                                       or an instance does not follow the cluster's log
 picodata switchover REPLICASET [INSTANCE] [ADDRESS]
                                       have another member become the master
-picodata weight REPLICASET NUMBER [ADDRESS]
-                                      set the share of the buckets that a replicaset takes
+picodata plan [ADDRESS]               the next moves, or why there are none
+picodata weight REPLICASET NUMBER|auto [ADDRESS] [--dry-run]
+                                      set the share of its tier's rows that a replicaset takes
+picodata balance on|off|MIB_PER_S [ADDRESS] [--dry-run]
+                                      pause moves, or bound their speed
 picodata settings [ADDRESS]           the settings of the cluster
 picodata set NAME VALUE [ADDRESS]     change one; the value `default` resets it
-picodata expel NAME [ADDRESS]         remove an instance from the cluster for good
+picodata expel NAME,... [ADDRESS] [--cancel] [--dry-run]
+                                      remove instances from the cluster for good
 picodata backup FOLDER [ADDRESS]      copy an instance's data to a new folder on its machine, while it serves
 picodata recover NAME,... [ADDRESS]   go on without instances that are lost for good, with what they had
 picodata role new FOLDER              make the folder of a role, which works as it is
@@ -158,7 +162,7 @@ function COMMANDS.run(words)
 end
 
 function COMMANDS.sql(words)
-    local address, text, force
+    local address, text, force, is_dry_run
     local at = 1
     while words[at] do
         if words[at] == '-c' then
@@ -166,6 +170,8 @@ function COMMANDS.sql(words)
             if not text then return fail('-c needs a statement', 2) end
         elseif words[at] == '--force' then
             force = true
+        elseif words[at] == '--dry-run' then
+            is_dry_run = true
         elseif address then
             return fail(('sql takes one address, not also "%s"'):format(words[at]), 2)
         else
@@ -175,6 +181,10 @@ function COMMANDS.sql(words)
     end
     local session = cli.session(address)
     session.force = force
+    if is_dry_run then
+        local execute = session.execute
+        session.execute = function(statement) return execute('EXPLAIN ' .. statement) end
+    end
     if text then return console.run_text(text, session) and 0 or 1 end
     return console.run(session) and 0 or 1
 end
@@ -198,12 +208,51 @@ function COMMANDS.switchover(words)
     return 0
 end
 
-function COMMANDS.weight(words)
-    local weight = tonumber(words[2])
-    if not weight then return fail('weight needs the name of a replicaset and a number', 2) end
-    cli.connect(words[3]):call('picodata.set_weight', {words[1], weight})
-    print(('the weight of %s is %s'):format(words[1], words[2]))
+-- Parts the words of a command into `count_max` arguments and the options of its function. Raises what else there is: a
+-- misspelt --dry-run must not move rows.
+local function with_options(words, count_max, known)
+    local arguments, options = {}, nil
+    for _, word in ipairs(words) do
+        if known[word] then
+            options = options or {}
+            options[known[word]] = true
+        elseif word:match('^%-[%-%a]') or #arguments == count_max then
+            error({usage = ('"%s" is not expected here; see picodata --help'):format((word:gsub('^.*@', '')))})
+        else
+            table.insert(arguments, word)
+        end
+    end
+    return arguments, options
+end
+
+local DRY_RUN = {['--dry-run'] = 'dry_run'}
+
+-- Prints the plan of a dry run, or else what was done.
+local function report(answer, done)
+    print(type(answer) == 'table' and table.concat(answer.lines, '\n') or done)
     return 0
+end
+
+function COMMANDS.plan(words)
+    return report(cli.connect(with_options(words, 1, {})[1]):call('picodata.plan'))
+end
+
+function COMMANDS.weight(all)
+    local words, options = with_options(all, 3, DRY_RUN)
+    if not words[2] or words[2]:find('[:@]') then
+        return fail('weight needs the name of a replicaset and a number', 2)
+    end
+    local weight = tonumber(words[2]) or words[2]
+    local answer = cli.connect(words[3]):call('picodata.set_weight', {words[1], weight, options})
+    return report(answer, ('the weight of %s is %s'):format(words[1], words[2]))
+end
+
+function COMMANDS.balance(all)
+    local words, options = with_options(all, 2, DRY_RUN)
+    if not words[1] or words[1]:find('[:@]') then return fail('balance needs on, off or MiB a second', 2) end
+    local answer = cli.connect(words[2]):call('picodata.balance', {tonumber(words[1]) or words[1], options})
+    local said = {on = 'moves run at full speed', off = 'moves are paused'}
+    return report(answer, said[words[1]] or ('moves run at up to %s MiB a second'):format(words[1]))
 end
 
 function COMMANDS.settings(words)
@@ -226,12 +275,15 @@ function COMMANDS.set(words)
     return 0
 end
 
-function COMMANDS.expel(words)
-    if not words[1] then return fail('expel needs the name of an instance', 2) end
-    cli.connect(words[2]):call('picodata.expel', {words[1]})
-    print(words[1] .. ' is leaving: its rows go to others first')
-    print('it is out when `picodata status` says Expelled; its process ends by itself')
-    return 0
+function COMMANDS.expel(all)
+    local words, options = with_options(all, 2, {['--dry-run'] = 'dry_run', ['--cancel'] = 'cancel'})
+    if not words[1] or words[1]:find('[:@]') then return fail('expel needs the name of an instance', 2) end
+    local names = words[1]:split(',')
+    local answer = cli.connect(words[2]):call('picodata.expel', {#names > 1 and names or words[1], options})
+    local function of_each(text) return table.concat(names, text .. '\n') .. text end
+    if options and options.cancel then return report(answer, of_each(' stays')) end
+    return report(answer, of_each(' is leaving: its rows go to others first')
+        .. '\nit is out when `picodata status` says Expelled; its process ends by itself')
 end
 
 function COMMANDS.backup(words)
@@ -293,6 +345,7 @@ function cli.main(words, program)
     end
     local ok, status = pcall(command, {unpack(words, 2)})
     if not ok then
+        if type(status) == 'table' and status.usage then return fail(status.usage, 2) end
         if type(status) ~= 'cdata' then return fail(tostring(status)) end
         return fail(('error %d: %s'):format(status.code, status.message))
     end

@@ -63,6 +63,7 @@ end
 
 --- The result of a statement as text: a table, or a line.
 function console.format(answer)
+    if answer.warnings then return 'warning: ' .. table.concat(answer.warnings, '\nwarning: ') end
     if answer.row_count then return ('%d %s'):format(answer.row_count, answer.row_count == 1 and 'row' or 'rows') end
     local metadata, rows = answer.metadata or {}, answer.rows or {}
     local widths, right, cells = {}, {}, {}
@@ -123,6 +124,21 @@ function console.print_rows(rows, columns)
     print(console.format({metadata = metadata, rows = rows}))
 end
 
+local MIB, GIB = 2 ^ 20, 2 ^ 30
+
+local function share(part, whole)
+    part, whole = tonumber(part), tonumber(whole)
+    if not part or not whole or whole == 0 then return '-' end
+    if whole >= 2 * GIB then return ('%.1f of %.1f GiB'):format(part / GIB, whole / GIB) end
+    return (whole < 10 * MIB and '%.1f of %.1f MiB' or '%.0f of %.0f MiB'):format(part / MIB, whole / MIB)
+end
+
+local function duration(seconds)
+    if seconds == nil then return '-' end
+    if seconds < 120 then return ('%d s'):format(seconds) end
+    return seconds < 7200 and ('%.0f min'):format(seconds / 60) or ('%.0f h'):format(seconds / 3600)
+end
+
 local function print_status(status)
     print(('cluster %s, leader %s, catalog version %s'):format(status.cluster,
         status.leader ~= nil and status.leader or '-',
@@ -151,9 +167,15 @@ local function print_status(status)
     console.print_rows(rows, {'instance', 'state', 'role', 'replicaset', 'tier', 'address'})
     rows = {}
     for _, r in ipairs(status.replicasets) do
-        table.insert(rows, {r.name, r.master, r.buckets, table.concat(r.in_sync or {}, ' ')})
+        local in_sync = table.concat(r.in_sync or {}, ' ')
+        table.insert(rows, {r.name, r.master, in_sync, share(r.memory_used, r.memory), r.buckets})
     end
-    console.print_rows(rows, {'replicaset', 'master', 'buckets', 'in_sync'})
+    console.print_rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'buckets'})
+    rows = {}
+    for _, w in ipairs(status.work or {}) do
+        table.insert(rows, {w.name, share(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
+    end
+    if #rows > 0 then console.print_rows(rows, {'work', 'done', 'ends in', 'why'}) end
     rows = {}
     for _, m in ipairs(status.moves or {}) do
         local buckets = ('%d-%d'):format(m.first_bucket, m.last_bucket)

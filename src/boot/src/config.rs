@@ -21,6 +21,8 @@ pub struct Config {
     pub tier: String,
     pub failure_domain: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
+    /// The dead instance whose place this one takes when it joins.
+    pub replaces: Option<String>,
     /// The tier's replication factor, only heeded when this instance bootstraps the cluster.
     pub replication_factor: u8,
     /// The tier's number of buckets, only heeded when this instance bootstraps the cluster.
@@ -68,6 +70,7 @@ pub const KEYS: &[Key] = &[
     Key { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
     Key { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
     Key { name: "labels", takes: "a table such as {kind='compute'}", default: "{}" },
+    Key { name: "replaces", takes: "the name of a dead instance whose place this one takes", default: "none" },
     Key {
         name: "replication_factor",
         takes: "instances a replicaset, 1 to 31, when this instance bootstraps",
@@ -146,6 +149,7 @@ impl Config {
             tier,
             failure_domain: table.map("failure_domain")?,
             labels: table.map("labels")?,
+            replaces: table.string("replaces")?,
             replication_factor: table.integer("replication_factor", 1, 31)?.unwrap_or(1) as u8,
             bucket_count: table.integer("bucket_count", 1, 1_000_000)?.unwrap_or(3000) as u32,
             admin_password,

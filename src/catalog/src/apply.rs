@@ -58,6 +58,8 @@ pub enum Change {
     /// The owners of a tier's buckets.
     Buckets(TierName),
     Move(MoveId),
+    /// The relocation, or where tables have their rows.
+    Relocation,
     /// The entry's `changes` are to be written to this table.
     GlobalRows(TableId),
     /// Numbers of a sequence were leased.
@@ -127,7 +129,7 @@ impl State {
             Op::HandOver { replicaset, to } => self.hand_over(replicaset, to, version),
             Op::Recover { lost } => self.recover(lost, version),
             Op::RaiseFormat { format } => self.raise_format(*format),
-            Op::SetWeight { replicaset, weight } => self.set_weight(replicaset, *weight, version),
+            Op::SetWeight { replicaset, weight } => self.set_weight(replicaset, (*weight, self.has_tiers()), version),
             Op::AddTier { tier } => self.add_tier(tier, version),
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
             Op::SchemaPrepare { change, timeout_ms, by } => {
@@ -135,6 +137,8 @@ impl State {
             }
             Op::ChangeAccess { change, by } => self.change_access(*by, change, version),
             Op::Programs(change) => self.change_programs(change, version),
+            Op::ChangePlacement { change, by } => self.change_placement(*by, change, version),
+            Op::Upkeep(step) => self.keep_up(step, version),
             Op::SchemaCommit { id } => self.schema_commit(*id, version),
             Op::SchemaAbort { id, reason } => self.schema_abort(*id, reason, version),
             Op::AssignBuckets { tier, owners } => self.assign_buckets(tier, owners, version),

@@ -40,6 +40,8 @@ impl fmt::Display for Op {
             Op::SchemaPrepare { change, .. } => write!(f, "prepare {}", describe(change)),
             Op::ChangeAccess { change, .. } => f.write_str(&change.describe()),
             Op::Programs(change) => change.fmt(f),
+            Op::ChangePlacement { change, .. } => change.fmt(f),
+            Op::Upkeep(step) => step.fmt(f),
             Op::SchemaCommit { id } => write!(f, "commit schema change {id}"),
             Op::SchemaAbort { id, reason } => write!(f, "abort schema change {id}: {reason}"),
             Op::AssignBuckets { tier, owners } => {
@@ -75,6 +77,6 @@ fn describe(change: &SchemaChange) -> String {
     }
 }
 
-fn list<T: fmt::Display>(items: &BTreeSet<T>) -> String {
+pub(crate) fn list<T: fmt::Display>(items: &BTreeSet<T>) -> String {
     items.iter().map(T::to_string).collect::<Vec<_>>().join(" ")
 }

@@ -15,14 +15,18 @@ pub mod op;
 pub mod placement;
 pub mod programs;
 mod recovery;
+pub mod relocation;
 mod routines;
 pub mod schema;
 pub mod sequences;
 pub mod settings;
 mod shared;
+mod staffing;
 pub mod state;
 pub mod system;
+pub mod tiers;
 pub mod topology;
+mod upkeep;
 mod views;
 mod work;
 
@@ -31,12 +35,14 @@ pub use apply::{Change, Outcome};
 pub use op::{Entry, Guard, Op, Part};
 pub use placement::{Move, MoveId, Placement};
 pub use recovery::Losses;
+pub use relocation::Relocation;
 pub use schema::{PendingChange, Schema, SchemaId};
 pub use sequences::{Running, Sequences};
 pub use settings::{Setting, Settings};
 pub use shared::Shared;
 pub use state::{Cluster, State};
 pub use topology::{Instance, InstanceState, Newcomer, Place, Replicaset, ReplicasetState, Tier, TierSpec, Topology};
+pub use upkeep::Upkeep;
 pub use work::{RowWork, TableWork};
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 //! member is in sync yet, there is none to fence, and one step does both.
 
 use crate::apply::{Change, Changes, conflict};
-use crate::settings::Setting;
 use crate::state::State;
 use crate::topology::Replicaset;
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
@@ -42,6 +41,7 @@ impl State {
             // The hand-over was asked of the old master: the next one may stay.
             if master.is_some() {
                 replicaset.heir = None;
+                replicaset.chosen.take_if(|chosen| Some(&*chosen) != master);
             }
             let is_same = master.is_some() && replicaset.deposed.as_ref() == master;
             replicaset.deposed = if master.is_some() { None } else { before.or(replicaset.deposed.take()) };
@@ -113,7 +113,9 @@ impl State {
         if let Some(other) = in_sync.iter().find(|i| !self.topology.members(name).any(|member| member.name == **i)) {
             return wrong(format!("instance \"{other}\" is not a member of replicaset \"{name}\""));
         }
-        let absent = |name: &&InstanceName| self.topology.instances.get(*name).is_none_or(|i| !i.is_online());
+        let absent = |name: &&InstanceName| {
+            self.topology.instances.get(*name).is_none_or(|i| !i.is_online() || i.transfer.is_some())
+        };
         if let Some(other) = in_sync.difference(&replicaset.in_sync).find(absent) {
             return Err(conflict(format!("instance \"{other}\" is not online: it can not be counted in")));
         }
@@ -128,7 +130,7 @@ impl State {
         if in_sync.is_empty() || !keeps_one {
             return wrong(format!("replicaset \"{name}\" would lose its last member in sync"));
         }
-        let min = self.settings.count(Setting::MinInSync);
+        let min = self.min_in_sync(replicaset);
         if in_sync.len() < min && in_sync.len() < replicaset.in_sync.len() {
             return wrong(format!("replicaset \"{name}\" would fall below min_in_sync, which is {min}"));
         }

@@ -31,6 +31,9 @@ impl State {
         check_name("cluster", cluster)?;
         value::parse_uuid(id)?;
         check_tier(tier)?;
+        if tier.bucket_count == 0 {
+            return Err(Error::new(Code::Config, "the tier that a cluster is founded with has buckets"));
+        }
         let newcomer = check_newcomer(newcomer)?;
         let mut changes = vec![Change::Cluster];
         let mut stored = (*self.settings).clone();
@@ -44,7 +47,7 @@ impl State {
         let cluster = Cluster { name: cluster.to_owned(), id: id.to_ascii_lowercase() };
         let topology = self.topology.make_mut();
         topology.tiers.insert(tier.name.clone(), new_tier(tier, version));
-        let (instance, replicaset) = topology.admit(&cluster, newcomer, &tier.name, version)?;
+        let (instance, replicaset) = topology.admit(&cluster, newcomer, (&tier.name, None), version)?;
         topology.crown_founder(&instance, &replicaset);
         self.cluster = Some(cluster);
         changes.extend([Change::Tier(tier.name.clone()), Change::Replicaset(replicaset), Change::Instance(instance)]);
@@ -61,13 +64,28 @@ impl State {
         let Some(cluster) = self.cluster.clone() else { return Err(not_bootstrapped()) };
         let newcomer = check_newcomer(newcomer)?;
         self.check_reads(&newcomer)?;
-        self.topology.tier(tier)?;
         let namesake = self.topology.instances.get(&newcomer.name);
+        // What `set_labels` has set holds until the option changes.
+        let given = self.programs.given_labels.get(&newcomer.name);
+        let is_unchanged =
+            namesake.is_some() && given.map_or(newcomer.labels.is_empty(), |given| *given == newcomer.labels);
+        let labels = if is_unchanged { self.programs.labels.get(&newcomer.name) } else { Some(&newcomer.labels) };
+        let record = self.topology.tier(tier).map_err(|mut error| {
+            error.hint.get_or_insert("make it with CREATE TIER".into());
+            error
+        })?;
+        if namesake.is_none_or(|known| !known.expelling || known.state == InstanceState::Expelled) {
+            record.check_inside(&newcomer.name, &newcomer.failure_domain, labels)?;
+        }
         if let Some(known) = namesake.filter(|known| known.state != InstanceState::Expelled) {
             let known = known.clone();
             return match replaces {
                 Some(uuid) if known.uuid == uuid && known.uuid != newcomer.uuid => {
-                    self.replace(&known, newcomer, tier, version)
+                    self.replace(&cluster, &known, newcomer, tier, version)
+                }
+                _ if newcomer.succeeds.as_ref() == Some(&known.name) && known.uuid != newcomer.uuid => {
+                    self.predecessor(&known.name, record)?;
+                    self.replace(&cluster, &known, newcomer, tier, version)
                 }
                 _ => self.rejoin(&known, newcomer, tier, version),
             };
@@ -82,9 +100,14 @@ impl State {
                 format!("the data of instance \"{}\" can not be used under the name \"{}\"", twin.name, newcomer.name);
             return Err(Error::new(Code::NameTaken, message));
         }
+        let record = self.topology.open_tier(tier)?;
+        let old = newcomer.succeeds.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
+        let inherited = old.as_ref().map(|old| old.replicaset.clone()).filter(|home| self.placement.owns_any(home));
+        let place = inherited.or_else(|| self.vacancy(&newcomer, record));
         let topology = self.topology.make_mut();
         topology.make_room(&newcomer.name)?;
-        let (instance, replicaset) = topology.admit(&cluster, newcomer, tier, version)?;
+        old.inspect(|old| topology.edit_instance(&old.name, version, |old| old.expelling = true));
+        let (instance, replicaset) = topology.admit(&cluster, newcomer, (tier, place), version)?;
         let tier = Change::Tier(tier.clone());
         Ok(vec![tier, Change::Replicaset(replicaset), Change::Instance(instance)])
     }
@@ -105,7 +128,7 @@ impl State {
         let name = &known.name;
         if known.uuid != newcomer.uuid {
             return Err(Error::new(Code::NameTaken, format!("instance \"{name}\" exists already, with other data"))
-                .with_hint("choose another name, or expel the old instance first"));
+                .with_hint("choose another name, or expel the old instance first, or name it in `replaces`"));
         }
         check_same_tier(known, tier)?;
         let back = Instance {
@@ -144,7 +167,14 @@ impl State {
 
     /// A known instance has discarded its data and rejoins its replicaset without data. Nothing counts on the old data
     /// any more, and Raft knows the newcomer under another number: the votes of the old one were discarded too.
-    fn replace(&mut self, known: &Instance, newcomer: Newcomer, tier: &TierName, version: u64) -> Changes {
+    fn replace(
+        &mut self,
+        cluster: &Cluster,
+        known: &Instance,
+        newcomer: Newcomer,
+        tier: &TierName,
+        version: u64,
+    ) -> Changes {
         let name = &known.name;
         check_same_tier(known, tier)?;
         if let Some(twin) = self.topology.instances.values().find(|other| other.uuid == newcomer.uuid) {
@@ -152,6 +182,12 @@ impl State {
             return Err(Error::new(Code::NameTaken, message));
         }
         let replicaset = self.topology.replicaset(&known.replicaset)?;
+        let is_lone_spare = self.has_tiers()
+            && !self.placement.holds_rows(&replicaset.name)
+            && self.topology.members(&replicaset.name).count() == 1;
+        if known.transfer.is_some() || is_lone_spare && newcomer.succeeds.is_some() {
+            return self.arrive(cluster, known, newcomer, version);
+        }
         if replicaset.master.as_ref() == Some(name) {
             return Err(conflict(format!("instance \"{name}\" is the master of \"{}\"", replicaset.name)));
         }
@@ -173,6 +209,29 @@ impl State {
         topology.instances.insert(name.clone(), anew);
         let counted_out = self.count_out(name, &known.replicaset, version);
         Ok(std::iter::once(Change::Instance(name.clone())).chain(counted_out).collect())
+    }
+
+    /// An instance that was set free has discarded its data, and joins its next replicaset.
+    fn arrive(&mut self, cluster: &Cluster, known: &Instance, newcomer: Newcomer, version: u64) -> Changes {
+        let tier = self.topology.tier(&known.tier)?;
+        let wanted = known
+            .transfer
+            .as_ref()
+            .and_then(|transfer| transfer.to.clone())
+            .filter(|to| !self.topology.is_draining(to));
+        let place = wanted.or_else(|| self.vacancy(&newcomer, tier));
+        let topology = self.topology.make_mut();
+        let (name, replicaset) = topology.admit(cluster, newcomer, (&known.tier, place), version)?;
+        topology.edit_instance(&name, version, |anew| {
+            (anew.incarnation, anew.expelling) = (known.incarnation.saturating_add(1), known.expelling)
+        });
+        let mut changes = self.vacate(&known.replicaset, &name, version);
+        changes.extend([
+            Change::Replicaset(known.replicaset.clone()),
+            Change::Replicaset(replicaset),
+            Change::Instance(name),
+        ]);
+        Ok(changes)
     }
 
     /// A known instance comes back with its rows and without its Raft log, which has lost its end. Raft knows it under
@@ -221,6 +280,9 @@ impl State {
                 return Err(Error::new(Code::Argument, format!("instance \"{name}\" has joined already")));
             }
             InstanceState::Expelled => return self.finish_expel(&instance.clone(), version),
+            InstanceState::Online if instance.transfer.is_some() => {
+                return Err(conflict(format!("instance \"{name}\" is to discard its rows")));
+            }
             InstanceState::Online | InstanceState::Offline => {}
         }
         if let Some(instance) = self.topology.make_mut().instances.get_mut(name) {
@@ -256,11 +318,16 @@ impl State {
             return Ok(vec![]);
         }
         let last_of = |what: &str| {
+            let other_way = if what == "tier" {
+                "move its tables away and DROP TIER"
+            } else {
+                "stop the process to end the cluster"
+            };
             Err(Error::new(
                 Code::Argument,
                 format!("instance \"{name}\" is the last of its {what} and can not be expelled"),
             )
-            .with_hint("add another instance first, or stop the process to end the cluster"))
+            .with_hint(format!("add another instance first, or {other_way}")))
         };
         let stays = |other: &&Instance| other.stays() && other.name != *name;
         if !self.topology.instances.values().any(|other| stays(&other)) {
@@ -299,31 +366,25 @@ impl State {
             instance.state = InstanceState::Expelled;
             instance.version = version;
         }
-        if topology.members(&replicaset).next().is_none() {
-            topology.replicasets.remove(&replicaset);
-            changes.extend(self.placement.make_mut().forget(&replicaset));
-        } else if let Some(record) = topology.replicasets.get_mut(&replicaset) {
-            record.in_sync.remove(name);
-            record.heir.take_if(|heir| heir == name);
-            record.version = version;
-        }
+        changes.extend(self.vacate(&replicaset, name, version));
+        self.forget_dropped_tiers();
         Ok(changes)
     }
 
-    pub(crate) fn set_weight(&mut self, name: &ReplicasetName, weight: u32, version: u64) -> Changes {
+    pub(crate) fn set_weight(&mut self, name: &ReplicasetName, (weight, is_set): (u32, bool), version: u64) -> Changes {
         if weight > WEIGHT_MAX {
             return Err(Error::new(
                 Code::Argument,
                 format!("a weight is a number from 0 to {WEIGHT_MAX}, not {weight}"),
             ));
         }
-        if self.topology.replicaset(name)?.weight == weight {
+        let record = self.topology.replicaset(name)?;
+        if (record.weight, record.is_weight_set) == (weight, is_set) {
             return Ok(vec![]);
         }
-        if let Some(replicaset) = self.topology.make_mut().replicasets.get_mut(name) {
-            replicaset.weight = weight;
-            replicaset.version = version;
-        }
+        self.topology
+            .make_mut()
+            .edit_replicaset(name, version, |record| (record.weight, record.is_weight_set) = (weight, is_set));
         Ok(vec![Change::Replicaset(name.clone())])
     }
 
@@ -338,21 +399,29 @@ impl State {
         if self.topology.tiers.len() >= TIERS_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TIERS_MAX} tiers at most")));
         }
-        self.topology.make_mut().tiers.insert(tier.name.clone(), new_tier(tier, version));
+        let ends = self.topology.tiers.values().map(|other| other.bucket_range().last);
+        let offset = ends.fold(self.topology.bucket_last, u32::max).checked_next_multiple_of(tier.bucket_count.max(1));
+        let Some(bucket_offset) = offset.filter(|offset| *offset <= sharding::map::BUCKET_ID_MAX - tier.bucket_count)
+        else {
+            return Err(Error::new(Code::LimitExceeded, "the numbers for buckets are used up"));
+        };
+        let topology = self.topology.make_mut();
+        topology.bucket_last = bucket_offset + tier.bucket_count;
+        topology.tiers.insert(tier.name.clone(), Tier { bucket_offset, ..new_tier(tier, version) });
         Ok(vec![Change::Tier(tier.name.clone())])
     }
 }
 
 impl Topology {
-    /// Gives a newcomer its Raft id and its replicaset. The tier is known to exist.
+    /// Gives a newcomer its Raft id and its replicaset, a new one if none is named. The tier is known to exist.
     fn admit(
         &mut self,
         cluster: &Cluster,
         newcomer: Newcomer,
-        tier: &TierName,
+        (tier, place): (&TierName, Option<ReplicasetName>),
         version: u64,
     ) -> Result<(InstanceName, ReplicasetName)> {
-        let replicaset = match self.vacancy(&newcomer, tier) {
+        let replicaset = match place {
             Some(replicaset) => replicaset,
             None => self.found_replicaset(cluster, tier, version)?,
         };
@@ -368,27 +437,13 @@ impl Topology {
             incarnation: 1,
             state: InstanceState::Joining,
             expelling: false,
+            memory_bytes: None,
+            transfer: None,
             version,
         };
         let name = instance.name.clone();
         self.instances.insert(name.clone(), instance);
         Ok((name, replicaset))
-    }
-
-    /// The replicaset that a newcomer fills: one that lacks members, stands in other failure domains, and of those the
-    /// fullest, so that one is complete before the next is begun. Then the first by name.
-    fn vacancy(&self, newcomer: &Newcomer, tier: &TierName) -> Option<ReplicasetName> {
-        let wanted = self.tiers.get(tier)?.replication_factor as usize;
-        let fits = |replicaset: &&Replicaset| {
-            let staying = self.members(&replicaset.name).filter(|member| member.stays()).count();
-            let apart = |member: &Instance| !share_domain(&member.failure_domain, &newcomer.failure_domain);
-            (1..wanted).contains(&staying) && self.members(&replicaset.name).filter(|m| m.stays()).all(apart)
-        };
-        let rank = |replicaset: &&Replicaset| {
-            let members = self.members(&replicaset.name).filter(|member| member.stays()).count();
-            (std::cmp::Reverse(members), replicaset.name.clone())
-        };
-        self.replicasets_of(tier).filter(fits).min_by_key(rank).map(|replicaset| replicaset.name.clone())
     }
 
     fn found_replicaset(&mut self, cluster: &Cluster, tier: &TierName, version: u64) -> Result<ReplicasetName> {
@@ -409,6 +464,8 @@ impl Topology {
             in_sync: BTreeSet::new(),
             history: History::default(),
             weight: WEIGHT_DEFAULT,
+            is_weight_set: false,
+            chosen: None,
             state: ReplicasetState::Forming,
             version,
         };
@@ -459,13 +516,11 @@ fn new_tier(spec: &TierSpec, version: u64) -> Tier {
         bucket_count: spec.bucket_count,
         can_vote: spec.can_vote,
         replicasets_made: 0,
+        bucket_offset: 0,
+        policy: Default::default(),
+        is_dropped: false,
         version,
     }
-}
-
-/// Whether two instances share a failure domain by any of the keys that both name.
-fn share_domain(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> bool {
-    a.iter().any(|(key, value)| b.get(key) == Some(value))
 }
 
 /// A UUID that every instance derives alike: a hash, with the bits that mark version 8 (free form).
@@ -498,7 +553,7 @@ fn not_bootstrapped() -> Error {
     Error::new(Code::NotReady, "the cluster is not bootstrapped yet")
 }
 
-fn check_tier(tier: &TierSpec) -> Result<()> {
+pub(crate) fn check_tier(tier: &TierSpec) -> Result<()> {
     check_name("tier", tier.name.as_str())?;
     if !(1..=REPLICATION_FACTOR_MAX).contains(&tier.replication_factor) {
         let given = tier.replication_factor;
@@ -507,8 +562,8 @@ fn check_tier(tier: &TierSpec) -> Result<()> {
             format!("a replication factor is 1 to {REPLICATION_FACTOR_MAX}, not {given}"),
         ));
     }
-    if !(1..=sharding::map::BUCKETS_MAX).contains(&tier.bucket_count) {
-        let message = format!("a tier has 1 to {} buckets, not {}", sharding::map::BUCKETS_MAX, tier.bucket_count);
+    if tier.bucket_count > sharding::map::BUCKETS_MAX {
+        let message = format!("a tier has up to {} buckets, not {}", sharding::map::BUCKETS_MAX, tier.bucket_count);
         return Err(Error::new(Code::Config, message));
     }
     Ok(())

@@ -5,10 +5,11 @@ use crate::programs::ProgramChange;
 use crate::schema::SchemaId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, Newcomer, TierSpec};
+use crate::upkeep::Upkeep;
 use model::access::ADMIN;
 use model::{
-    AccessChange, Code, Error, Format, InstanceName, RaftId, ReplicasetName, Result, RoleId, SchemaChange, SequenceId,
-    TableId, TierName, Value,
+    AccessChange, Code, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result, RoleId,
+    SchemaChange, SequenceId, TableId, TierName, Value,
 };
 use replication::Kept;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ pub const ACCESS: Format = Format(3);
 pub const BATCHES: Format = Format(4);
 /// The first format with roles, tasks, schedules and labels.
 pub const PROGRAMS: Format = Format(5);
+/// The first format with several tiers, rules, and balancing by fullness.
+pub const TIERS: Format = Format(6);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -123,6 +126,12 @@ pub enum Op {
         by: RoleId,
     },
     Programs(ProgramChange),
+    /// Changes tiers and rules, as a user asks.
+    ChangePlacement {
+        change: PlacementChange,
+        by: RoleId,
+    },
+    Upkeep(Upkeep),
     SchemaCommit {
         id: SchemaId,
     },
@@ -175,6 +184,11 @@ fn admin() -> RoleId {
     ADMIN
 }
 
+/// Fields that came with a later format are not written while they have their defaults.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 fn is_admin(by: &RoleId) -> bool {
     *by == ADMIN
 }
@@ -184,6 +198,9 @@ impl Op {
     pub fn is_administrative(&self) -> bool {
         if let Op::Programs(change) = self {
             return change.is_administrative();
+        }
+        if let Op::Upkeep(step) = self {
+            return step.is_request() || matches!(step, Upkeep::Transfer { .. });
         }
         matches!(
             self,
@@ -203,6 +220,7 @@ impl Op {
                 | Op::SchemaCommit { .. }
                 | Op::SchemaAbort { .. }
                 | Op::ChangeAccess { .. }
+                | Op::ChangePlacement { .. }
         )
     }
 
@@ -219,7 +237,9 @@ impl Op {
             | Op::PutSetting { .. }
             | Op::SchemaPrepare { .. }
             | Op::ChangeAccess { .. }
+            | Op::ChangePlacement { .. }
             | Op::GlobalWrite { .. } => true,
+            Op::Upkeep(step) => step.is_request(),
             Op::Bootstrap { .. }
             | Op::SetInstanceState { .. }
             | Op::UpdateAddress { .. }
@@ -243,6 +263,8 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::ChangePlacement { .. } | Op::Upkeep(_) => TIERS,
+            Op::Join { instance, .. } if instance.succeeds.is_some() => TIERS,
             Op::Programs(_) => PROGRAMS,
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
             Op::ChangeAccess { .. } => ACCESS,

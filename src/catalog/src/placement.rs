@@ -1,6 +1,8 @@
 //! Who owns which buckets, and the moves under way.
 
 use crate::apply::{Change, Changes, conflict};
+use crate::op::is_default;
+use crate::relocation::Relocation;
 use crate::shared::Shared;
 use crate::state::State;
 use model::{Code, Epoch, Error, ReplicasetName, Result, TierName};
@@ -45,6 +47,17 @@ pub struct Placement {
     pub maps: BTreeMap<TierName, TierMap>,
     pub moves: BTreeMap<MoveId, Move>,
     move_id_last: MoveId,
+    /// The tiers in which moves have begun and not reached their aim, each with a bound on the buckets of a move.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub balancing: BTreeMap<TierName, u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub relocation: Option<Relocation>,
+    /// The catalog version at which rows last changed their tier.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub switched: u64,
+    /// The last relocations that were cancelled.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cancelled: Vec<u64>,
 }
 
 impl Placement {
@@ -53,8 +66,18 @@ impl Placement {
         self.maps.get(tier).map(|entry| &entry.map)
     }
 
+    /// The owner of a bucket of any tier.
+    pub fn owner(&self, bucket: model::BucketId) -> Option<&ReplicasetName> {
+        self.maps.values().find_map(|entry| entry.map.owner(bucket))
+    }
+
     pub fn owns_any(&self, replicaset: &ReplicasetName) -> bool {
         self.maps.values().any(|entry| entry.map.owned_by(replicaset).next().is_some())
+    }
+
+    /// Whether a replicaset owns buckets, or takes part in a move.
+    pub fn holds_rows(&self, replicaset: &ReplicasetName) -> bool {
+        self.owns_any(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
     }
 
     /// Drops the moves of a replicaset that is no more: no member is left to delete a copy.
@@ -73,7 +96,7 @@ impl State {
         owners: &[(BucketRange, ReplicasetName)],
         version: u64,
     ) -> Changes {
-        let bucket_count = self.topology.tier(tier)?.bucket_count;
+        let buckets = self.topology.open_tier(tier)?.bucket_range();
         if self.placement.maps.contains_key(tier) {
             return Err(conflict(format!("the buckets of tier \"{tier}\" are distributed already")));
         }
@@ -86,8 +109,8 @@ impl State {
             epoch: FIRST_EPOCH,
         };
         let map = BucketMap::from_ranges(owners.iter().map(owned).collect())?;
-        if map.bucket_count() != bucket_count {
-            let message = format!("tier \"{tier}\" has {bucket_count} buckets, not {}", map.bucket_count());
+        if map.buckets() != buckets {
+            let message = format!("tier \"{tier}\" has the buckets {buckets}, not {}", map.buckets());
             return Err(Error::new(Code::Argument, message));
         }
         let placement = self.placement.make_mut();
@@ -102,7 +125,8 @@ impl State {
         if replicaset.tier != *tier {
             return Err(Error::new(Code::Argument, format!("replicaset \"{owner}\" is not part of tier \"{tier}\"")));
         }
-        if replicaset.master.is_none() {
+        let master = replicaset.master.as_ref().and_then(|master| self.topology.instances.get(master));
+        if master.is_none_or(|master| master.transfer.is_some()) {
             return Err(conflict(format!("replicaset \"{owner}\" has no master")));
         }
         Ok(())
@@ -120,6 +144,9 @@ impl State {
         if self.holds_moves_back() {
             return Err(conflict("a schema change goes through the rows of a table".into()));
         }
+        if self.is_relocating(tier, from) || self.is_relocating(tier, to) {
+            return Err(conflict(format!("rows are entering or leaving tier \"{tier}\"")));
+        }
         if from == to {
             return Err(Error::new(Code::Argument, format!("a move from \"{from}\" to itself")));
         }
@@ -134,6 +161,9 @@ impl State {
             return Err(Error::new(Code::LimitExceeded, format!("{MOVES_MAX} moves at most at a time")));
         }
         let epoch = map.epoch_of(buckets).saturating_add(1);
+        if self.has_tiers() {
+            self.placement.make_mut().balancing.entry(tier.clone()).or_insert(u32::MAX);
+        }
         let placement = self.placement.make_mut();
         placement.move_id_last += 1;
         let id = placement.move_id_last;
@@ -168,9 +198,9 @@ impl State {
         Ok(vec![Change::Move(id)])
     }
 
-    /// Aborts all moves that still copy.
-    pub(crate) fn abort_moves(&mut self, version: u64) -> Vec<Change> {
-        let ids: Vec<MoveId> = self.placement.moves.keys().copied().collect();
+    /// Aborts those of these moves that still copy.
+    pub(crate) fn abort_moves(&mut self, which: impl Fn(&Move) -> bool, version: u64) -> Vec<Change> {
+        let ids: Vec<MoveId> = self.placement.moves.values().filter(|m| which(m)).map(|m| m.id).collect();
         ids.into_iter().filter_map(|id| self.move_abort(id, version).ok()).flatten().collect()
     }
 
@@ -185,7 +215,7 @@ impl State {
         }
     }
 
-    fn copying(&self, id: MoveId) -> Result<&Move> {
+    pub(crate) fn copying(&self, id: MoveId) -> Result<&Move> {
         let record = self.placement.moves.get(&id).filter(|record| record.phase == MovePhase::Copying);
         record.ok_or_else(|| conflict(format!("move {id} is not under way")))
     }

@@ -72,6 +72,9 @@ impl State {
         }
         let touched: Vec<ReplicasetName> = self.topology.replicasets.keys().cloned().collect();
         changes.extend(touched.into_iter().filter_map(|name| self.go_on_without(&name, lost, version)));
+        // Copies may be lost, and buckets have other owners.
+        self.give_relocation_up(version);
+        self.forget_dropped_tiers();
         Ok(changes)
     }
 

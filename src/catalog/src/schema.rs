@@ -134,6 +134,10 @@ impl Schema {
         if table.state != TableState::Operable {
             return Err(conflict(format!("table \"{name}\" is being changed")));
         }
+        if table.is_relocating() {
+            let error = Error::new(Code::InUse, format!("rows of table \"{name}\" are moving to another tier"));
+            return Err(error.with_hint("wait for that, or end it with ALTER TABLE ... CANCEL MOVE"));
+        }
         Ok(table)
     }
 
@@ -224,7 +228,7 @@ impl State {
         }
         let mut changes = vec![Change::SchemaPending(id), Change::Table(table)];
         if self.holds_moves_back() {
-            changes.extend(self.abort_moves(version));
+            changes.extend(self.abort_moves(|_| true, version));
         }
         Ok(changes)
     }
@@ -358,13 +362,16 @@ impl State {
         if self.schema.tables.len() >= TABLES_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
         }
+        let mut location = model::Location::default();
         if let Distribution::Sharded { tier, .. } = &table.distribution {
-            self.topology.tier(tier)?;
+            let tier = self.ready_tier(tier)?;
+            location.present = (!tier.is_founding()).then(|| model::Tiering::new(tier.buckets()).into());
         }
         if table.indexes.len() > INDEX_ID_MAX as usize {
             return Err(too_many_indexes());
         }
-        let mut table = Table { version, state: TableState::Preparing, rewrites: Rewrites::default(), ..table.clone() };
+        let mut table =
+            Table { version, state: TableState::Preparing, rewrites: Rewrites::default(), location, ..table.clone() };
         table.id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
         for (id, at) in (1u32..).zip(0..table.indexes.len()) {
             table.indexes[at].id = id;

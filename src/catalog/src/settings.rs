@@ -2,7 +2,7 @@
 //!
 //! Only what differs from the default is stored, so that a new default reaches old clusters.
 
-use crate::op::{ACCESS, PROGRAMS};
+use crate::op::{ACCESS, PROGRAMS, TIERS};
 use model::error::nearest;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,7 @@ macro_rules! settings {
                     | Setting::TaskComputeMax
                     | Setting::TaskHistoryMax
                     | Setting::TaskMemoryPercent => PROGRAMS,
+                    Setting::MoveMibPerS | Setting::ReplaceAfterS => TIERS,
                     _ => Format::FIRST,
                 }
             }
@@ -83,7 +84,7 @@ settings! {
     TaskMemoryPercent = "task_memory_percent", Integer { default: 25, min: 1, max: 60 };
     /// Seconds after which a schema change that did not reach every replicaset is undone, unless it says otherwise.
     SchemaTimeoutS = "schema_timeout_s", Integer { default: 10, min: 1, max: 3_600 };
-    /// Members of a replicaset, the master among them, that have to be in sync for it to take writes.
+    /// Members of a replicaset, the master among them, that have to be in sync for it to take writes, unless its tier says.
     MinInSync = "min_in_sync", Integer { default: 1, min: 1, max: 31 };
     /// Milliseconds that a write waits for the members in sync before its outcome is unknown.
     AckTimeoutMs = "ack_timeout_ms", Integer { default: 10_000, min: 10, max: 600_000 };
@@ -93,15 +94,19 @@ settings! {
     LeaseMs = "lease_ms", Integer { default: 700, min: 100, max: 10_000 };
     /// Raft voters at most: 1, 3 or 5 (an even number counts as the odd one below).
     VotersMax = "voters_max", Integer { default: 5, min: 1, max: 5 };
-    /// Whether buckets are moved to where the weights want them.
+    /// Whether rows move; false pauses the moves under way too.
     Balance = "balance", Boolean { default: true };
+    /// MiB a second that all moves copy together; 0 sets no bound.
+    MoveMibPerS = "move_mib_per_s", Integer { default: 0, min: 0, max: 1 << 20 };
+    /// Seconds offline after which a spare takes a member's place; 0: never.
+    ReplaceAfterS = "replace_after_s", Integer { default: 600, min: 0, max: 31_536_000 };
     /// Buckets in one move.
     MoveBucketsMax = "move_buckets_max", Integer { default: 100, min: 1, max: 100_000 };
     /// Moves out of one replicaset at a time.
     MovesOutMax = "moves_out_max", Integer { default: 1, min: 1, max: 16 };
     /// Moves into one replicaset at a time.
     MovesInMax = "moves_in_max", Integer { default: 2, min: 1, max: 16 };
-    /// Seconds after which a move that did not finish is given up.
+    /// Seconds after which a move of several buckets begins again with half of them.
     MoveTimeoutS = "move_timeout_s", Integer { default: 600, min: 1, max: 86_400 };
 }
 

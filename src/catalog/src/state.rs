@@ -54,6 +54,11 @@ fn has_none(programs: &Shared<Programs>) -> bool {
 }
 
 impl State {
+    /// Whether all instances know tiers, rules and fullness.
+    pub fn has_tiers(&self) -> bool {
+        self.format >= crate::op::TIERS
+    }
+
     /// The state for a snapshot.
     ///
     /// Errors: `Internal` when the encoder refuses, which no state makes it do.
@@ -103,8 +108,8 @@ impl State {
             ensure(crowned, &|| format!("the master of \"{name}\" is not in sync"))?;
         }
         for (tier, entry) in &self.placement.maps {
-            let wanted = topology.tiers.get(tier).map(|tier| tier.bucket_count);
-            ensure(wanted == Some(entry.map.bucket_count()), &|| format!("the map of \"{tier}\" has a wrong size"))?;
+            let wanted = topology.tiers.get(tier).map(|tier| tier.bucket_range());
+            ensure(wanted == Some(entry.map.buckets()), &|| format!("the map of \"{tier}\" has a wrong size"))?;
             let known = entry.map.ranges().iter().all(|range| topology.replicasets.contains_key(&range.replicaset));
             ensure(known, &|| format!("buckets of \"{tier}\" belong to nobody"))?;
         }

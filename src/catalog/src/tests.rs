@@ -22,6 +22,8 @@ pub(crate) fn newcomer(n: u8, data: u8, domain: &str) -> Newcomer {
         address: format!("127.0.0.1:{}", 3300 + u16::from(n)),
         failure_domain: BTreeMap::from([("dc".to_owned(), domain.to_owned())]),
         lost_power: false,
+        labels: Default::default(),
+        succeeds: None,
         reads: Format::NEWEST,
     }
 }
@@ -55,6 +57,7 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
         state: TableState::Preparing,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -2,10 +2,13 @@
 //!
 //! Only data and look-ups are here; `membership` and `mastership` change it.
 
+use crate::op::is_default;
+use crate::tiers::Policy;
 use model::error::missing;
-use model::{Code, Format, InstanceName, RaftId, ReplicasetName, Result, TierName};
+use model::{Code, Error, Format, InstanceName, RaftId, ReplicasetName, Result, TierBuckets, TierName};
 use replication::History;
 use serde::{Deserialize, Serialize};
+use sharding::BucketRange;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Instances that the catalog remembers at most, expelled ones with them.
@@ -37,6 +40,29 @@ pub struct Tier {
     pub replicasets_made: u64,
     /// The catalog version that last changed this record.
     pub version: u64,
+    /// The number in front of its first bucket: a multiple of their count, so that a bucket less 1 hashes to itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bucket_offset: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policy: Policy,
+    /// Its instances are leaving.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_dropped: bool,
+}
+
+impl Tier {
+    /// Whether the cluster was founded with it.
+    pub fn is_founding(&self) -> bool {
+        self.bucket_offset == 0
+    }
+
+    pub fn buckets(&self) -> TierBuckets {
+        TierBuckets { tier: self.name.clone(), offset: self.bucket_offset, count: self.bucket_count }
+    }
+
+    pub fn bucket_range(&self) -> BucketRange {
+        BucketRange::new(self.bucket_offset.saturating_add(1), self.bucket_offset.saturating_add(self.bucket_count))
+    }
 }
 
 /// An instance as it introduces itself.
@@ -47,7 +73,7 @@ pub struct Newcomer {
     pub uuid: String,
     /// The address where others reach the instance: `host:port`.
     pub address: String,
-    /// The failure domain, like `{dc = "a", rack = "7"}`: members of a replicaset share none of it.
+    /// The failure domain, like `{dc = "a", rack = "7"}`.
     pub failure_domain: BTreeMap<String, String>,
     /// Whether the machine has restarted since the instance was online while its log was not forced to the disk: the
     /// end of the log may be lost.
@@ -56,6 +82,11 @@ pub struct Newcomer {
     /// The newest format that the instance's build reads.
     #[serde(default, skip_serializing_if = "Format::is_first")]
     pub reads: Format,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, String>,
+    /// The dead instance whose place it takes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub succeeds: Option<InstanceName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -96,12 +127,24 @@ pub struct Instance {
     pub expelling: bool,
     /// The catalog version that last changed this record.
     pub version: u64,
+    /// Its `memtx_memory`, once the governor has heard of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub memory_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transfer: Option<Transfer>,
+}
+
+/// An instance is to discard its rows and to join another replicaset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// None: wherever a newcomer would.
+    pub to: Option<ReplicasetName>,
 }
 
 impl Instance {
-    /// Whether the instance has a place in the cluster and keeps it.
+    /// Whether the instance keeps its place in its replicaset.
     pub fn stays(&self) -> bool {
-        self.state != InstanceState::Expelled && !self.expelling
+        self.state != InstanceState::Expelled && !self.expelling && self.transfer.is_none()
     }
 
     pub fn is_online(&self) -> bool {
@@ -146,9 +189,19 @@ pub struct Replicaset {
     pub state: ReplicasetState,
     /// The catalog version that last changed this record.
     pub version: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_weight_set: bool,
+    /// The master that an operator has asked for, until another takes over.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub chosen: Option<InstanceName>,
 }
 
 impl Replicaset {
+    /// Whether somebody has set the weight: otherwise it follows the memory.
+    pub fn has_own_weight(&self) -> bool {
+        self.is_weight_set || self.weight != WEIGHT_DEFAULT
+    }
+
     /// Whether a member is its master, or the only one in sync: no other may have what it has acknowledged.
     pub fn needs(&self, member: &InstanceName) -> bool {
         self.master.as_ref() == Some(member) || self.in_sync.iter().eq([member])
@@ -163,6 +216,9 @@ pub struct Topology {
     pub replicasets: BTreeMap<ReplicasetName, Replicaset>,
     /// The last Raft id given out; never reused.
     pub raft_id_last: RaftId,
+    /// The last bucket of the newest tier, if there has been a second; numbers are never reused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bucket_last: u32,
 }
 
 /// Where a newcomer belongs.
@@ -199,6 +255,49 @@ impl Topology {
         self.tiers.get(name).ok_or_else(|| missing(Code::Config, "tier", name.as_str(), names))
     }
 
+    /// A tier that is not dropped. Errors: `Config`.
+    pub fn open_tier(&self, name: &TierName) -> Result<&Tier> {
+        let dropped = || Error::new(Code::Config, format!("tier \"{name}\" is dropped: its instances are leaving"));
+        Some(self.tier(name)?).filter(|tier| !tier.is_dropped).ok_or_else(dropped)
+    }
+
+    /// The instances of a tier that are not expelled.
+    pub fn instances_of<'a>(&'a self, tier: &'a TierName) -> impl Iterator<Item = &'a Instance> {
+        self.instances.values().filter(move |i| i.tier == *tier && i.state != InstanceState::Expelled)
+    }
+
+    /// The members of a replicaset that stay, and the instances on their way to it.
+    pub fn crew<'a>(&'a self, replicaset: &'a ReplicasetName) -> impl Iterator<Item = &'a Instance> {
+        let home = |i: &'a Instance| i.transfer.as_ref().map_or(Some(&i.replicaset), |transfer| transfer.to.as_ref());
+        self.instances.values().filter(move |i| !i.expelling && home(i) == Some(replicaset))
+    }
+
+    /// Whether a replicaset has been ready, and has as many members as its tier asks for.
+    pub fn is_complete(&self, replicaset: &Replicaset) -> bool {
+        let factor = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor as usize);
+        replicaset.state == ReplicasetState::Ready
+            && self.members(&replicaset.name).filter(|i| i.stays()).count() >= factor
+    }
+
+    /// The `memtx_memory` of a replicaset's smallest member, in bytes.
+    pub fn memory_of(&self, replicaset: &ReplicasetName) -> Option<u64> {
+        self.members(replicaset).filter(|i| i.transfer.is_none()).filter_map(|i| i.memory_bytes).min()
+    }
+
+    pub(crate) fn edit_instance(&mut self, name: &InstanceName, version: u64, edit: impl FnOnce(&mut Instance)) {
+        if let Some(instance) = self.instances.get_mut(name) {
+            edit(instance);
+            instance.version = version;
+        }
+    }
+
+    pub(crate) fn edit_replicaset(&mut self, name: &ReplicasetName, version: u64, edit: impl FnOnce(&mut Replicaset)) {
+        if let Some(replicaset) = self.replicasets.get_mut(name) {
+            edit(replicaset);
+            replicaset.version = version;
+        }
+    }
+
     /// Whether an instance is online in this incarnation.
     pub fn is_alive(&self, name: &InstanceName, incarnation: u64) -> bool {
         self.instances.get(name).is_some_and(|instance| instance.is_online() && instance.incarnation == incarnation)
@@ -228,7 +327,8 @@ impl Topology {
 
     /// Whether an instance may discard its data and copy it anew: no other member needs it, and one is there to ask.
     pub fn can_spare(&self, instance: &Instance) -> bool {
-        let is_needed = self.replicasets.get(&instance.replicaset).is_none_or(|home| home.needs(&instance.name));
+        let is_needed = instance.transfer.is_none()
+            && self.replicasets.get(&instance.replicaset).is_none_or(|home| home.needs(&instance.name));
         !is_needed && self.instances.values().any(|other| other.is_online() && other.name != instance.name)
     }
 

@@ -290,6 +290,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
         let tables = self.tables;
         let layout = tables.layout(op.table).ok_or_else(|| tables.why_not(op.table))?;
+        check_location(layout, op.version)?;
         let layout = layout.for_request(op.version, || op.writes_whole_rows() == Ok(true))?;
         let mut payload = op.payload;
         if op.verb.is_write() {
@@ -388,7 +389,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn get(&mut self, layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             let bucket = bucket_of_stored(key)?;
-            self.guard.borrow().check_read(bucket, false)?;
+            self.guard.borrow_mut().begin_read(bucket)?;
             if layout.is_replicated() {
                 self.unsettled.extend(self.unsettled(bucket).map(|doubts| (bucket, doubts)));
             }
@@ -717,6 +718,18 @@ pub fn check_version(layout: &Layout, version: u64) -> Result<()> {
     }
     let message = format!("the last change of table \"{}\" has not arrived at the master yet", layout.table.name);
     Err(Error::new(Code::SchemaChanged, message))
+}
+
+/// Refuses a request that may look for rows in another tier than this instance would.
+#[inline]
+pub fn check_location(layout: &Layout, version: u64) -> Result<()> {
+    if version < layout.table.location.switched {
+        return Err(Error::new(
+            Code::WrongBucket,
+            format!("rows of table \"{}\" have gone to another tier", layout.table.name),
+        ));
+    }
+    if layout.table.is_relocating() { check_version(layout, version) } else { Ok(()) }
 }
 
 /// Why a table is not served just now.

@@ -6,7 +6,8 @@
 
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
-use std::collections::BTreeSet;
+use sharding::sizes::{Grid, Traffic};
+use std::collections::BTreeMap;
 
 /// What this instance does with a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -24,11 +25,10 @@ pub enum BucketState {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+#[repr(C, packed)] // A tier may have a million.
 struct Slot {
     state: BucketState,
     writes_in_flight: u32,
-    /// Writes that ended without it being known whether they are kept, since all were known to be.
-    doubts: u32,
 }
 
 /// Names a running scan.
@@ -38,7 +38,9 @@ pub struct ScanId(u64);
 /// The state of every bucket of this instance's tier, on this instance.
 #[derive(Debug)]
 pub struct BucketGuard {
+    /// One for each bucket from `first` on.
     slots: Vec<Slot>,
+    first: BucketId,
     is_master: bool,
     /// How often this instance has become the master.
     tenures: u64,
@@ -50,8 +52,10 @@ pub struct BucketGuard {
     instance: String,
     scans: Vec<(ScanId, Vec<BucketRange>)>,
     scans_opened: u64,
-    /// Ranges that are being copied, and which of their buckets were written to since they were last copied.
-    copied: Vec<(BucketRange, BTreeSet<BucketId>)>,
+    /// Writes that ended without it being known whether they are kept, since all of the bucket were known to be.
+    doubts: BTreeMap<BucketId, u32>,
+    grid: Grid,
+    traffic: Vec<Traffic>,
 }
 
 impl BucketGuard {
@@ -68,7 +72,10 @@ impl BucketGuard {
             instance,
             scans: Vec::new(),
             scans_opened: 0,
-            copied: Vec::new(),
+            first: 1,
+            doubts: BTreeMap::new(),
+            grid: Grid::default(),
+            traffic: Vec::new(),
         }
     }
 
@@ -92,14 +99,13 @@ impl BucketGuard {
     ///
     /// Returns the number of the tenure when this instance has become the master: all that it has is in doubt then,
     /// until `inherited` is told that it is kept.
-    pub fn set_version(&mut self, version: u64, bucket_count: u32, is_master: bool) -> Option<u64> {
+    pub fn set_version(&mut self, version: u64, buckets: BucketRange, is_master: bool) -> Option<u64> {
         let begins = is_master && !self.is_master;
         self.version = version;
         self.is_master = is_master;
-        let len = bucket_count as usize + 1;
-        if len > self.slots.len() {
-            self.slots.resize(len, Slot::default());
-        }
+        (self.first, self.grid) = (buckets.first, Grid::new(buckets));
+        self.slots.resize(buckets.count() as usize, Slot::default());
+        self.traffic.resize(self.grid.cell_count(), Traffic::default());
         if !begins {
             return None;
         }
@@ -128,14 +134,14 @@ impl BucketGuard {
 
     /// Sets the state of a range of buckets; those outside the tier are ignored.
     pub fn set_state(&mut self, buckets: BucketRange, state: BucketState) {
-        let end = (buckets.last as usize + 1).min(self.slots.len());
-        for slot in self.slots.get_mut(buckets.first as usize..end).unwrap_or_default() {
+        let places = self.places(buckets);
+        for slot in &mut self.slots[places] {
             slot.state = state;
         }
     }
 
     pub fn state(&self, bucket: BucketId) -> BucketState {
-        self.slots.get(bucket as usize).map_or(BucketState::Foreign, |slot| slot.state)
+        self.slot(bucket).map_or(BucketState::Foreign, |slot| slot.state)
     }
 
     /// Checks a read of one bucket. Reads are for the master, unless the reader accepts a replica's delay.
@@ -147,6 +153,15 @@ impl BucketGuard {
             self.check_master()?;
         }
         if self.is_readable(bucket) { Ok(()) } else { Err(self.wrong_bucket(bucket)) }
+    }
+
+    /// Checks a read of one key at the master, and counts it as load. Errors: as `check_read`.
+    #[inline]
+    pub fn begin_read(&mut self, bucket: BucketId) -> Result<()> {
+        self.check_read(bucket, false)?;
+        let traffic = &mut self.traffic[self.grid.cell_of(bucket)];
+        traffic.reads = traffic.reads.saturating_add(1);
+        Ok(())
     }
 
     /// Whether the rows of a bucket here are those that readers see.
@@ -168,10 +183,11 @@ impl BucketGuard {
     pub fn begin_write(&mut self, bucket: BucketId) -> Result<()> {
         self.check_master()?;
         let state = self.state(bucket);
-        match (state, self.slots.get_mut(bucket as usize)) {
+        match (state, self.slot_mut(bucket)) {
             (BucketState::Active, Some(slot)) => {
                 slot.writes_in_flight += 1;
-                self.touch(bucket);
+                let traffic = &mut self.traffic[self.grid.cell_of(bucket)];
+                traffic.writes = traffic.writes.saturating_add(1);
                 Ok(())
             }
             (BucketState::ReadOnly, _) => Err(self.locked(bucket)),
@@ -182,31 +198,28 @@ impl BucketGuard {
     /// The write to this bucket is committed or undone.
     #[inline]
     pub fn end_write(&mut self, bucket: BucketId) {
-        if let Some(slot) = self.slots.get_mut(bucket as usize) {
+        if let Some(slot) = self.slot_mut(bucket) {
             debug_assert!(slot.writes_in_flight > 0, "a write to bucket {bucket} ended twice");
             slot.writes_in_flight = slot.writes_in_flight.saturating_sub(1);
-            // What was undone was seen by a copy that was made meanwhile.
-            self.touch(bucket);
         }
     }
 
     /// The write is in this instance's log, and it is not known whether the others have it.
     pub fn end_in_doubt(&mut self, bucket: BucketId) {
         self.end_write(bucket);
-        if let Some(slot) = self.slots.get_mut(bucket as usize) {
-            slot.doubts = slot.doubts.saturating_add(1);
-        }
+        let doubts = self.doubts.entry(bucket).or_default();
+        *doubts = doubts.saturating_add(1);
     }
 
     /// Whether rows of a bucket can be here that may be lost yet, so that what is read there has to wait: the number of
     /// doubts about it then. The given number of writes, which are the reader's own, does not count.
     #[inline]
     pub fn unsettled(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
-        let slot = self.slots.get(bucket as usize)?;
-        if slot.writes_in_flight == 0 && slot.doubts == 0 && !self.inherits {
+        let (slot, doubts) = (self.slot(bucket)?, self.doubts.get(&bucket).copied().unwrap_or(0));
+        if slot.writes_in_flight == 0 && doubts == 0 && !self.inherits {
             return None;
         }
-        (self.inherits || slot.doubts > 0 || slot.writes_in_flight as usize > own_writes()).then_some(slot.doubts)
+        (self.inherits || doubts > 0 || slot.writes_in_flight as usize > own_writes()).then_some(doubts)
     }
 
     /// The buckets among these that have rows which may be lost yet, with the number of doubts about each.
@@ -218,46 +231,36 @@ impl BucketGuard {
     /// All that was here when these were unsettled is kept. Doubts that came since remain.
     pub fn settle(&mut self, buckets: &[(BucketId, u32)]) {
         for (bucket, doubts) in buckets {
-            if let Some(slot) = self.slots.get_mut(*bucket as usize).filter(|slot| slot.doubts == *doubts) {
-                slot.doubts = 0;
+            if self.doubts.get(bucket) == Some(doubts) {
+                self.doubts.remove(bucket);
             }
         }
+    }
+
+    /// The requests of each cell since this was last asked.
+    pub fn take_traffic(&mut self) -> Vec<Traffic> {
+        std::mem::replace(&mut self.traffic, vec![Traffic::default(); self.grid.cell_count()])
     }
 
     #[inline]
-    fn touch(&mut self, bucket: BucketId) {
-        for (range, touched) in &mut self.copied {
-            if range.contains(bucket) {
-                touched.insert(bucket);
-            }
-        }
+    fn slot(&self, bucket: BucketId) -> Option<&Slot> {
+        self.slots.get(bucket.wrapping_sub(self.first) as usize)
     }
 
-    /// From now on remembers which buckets of the range are written to.
-    pub fn begin_copy(&mut self, buckets: BucketRange) {
-        self.end_copy(buckets);
-        self.copied.push((buckets, BTreeSet::new()));
+    #[inline]
+    fn slot_mut(&mut self, bucket: BucketId) -> Option<&mut Slot> {
+        self.slots.get_mut(bucket.wrapping_sub(self.first) as usize)
     }
 
-    pub fn end_copy(&mut self, buckets: BucketRange) {
-        self.copied.retain(|(range, _)| *range != buckets);
-    }
-
-    /// The buckets of the range that were written to since this was last asked.
-    pub fn take_touched(&mut self, buckets: BucketRange) -> BTreeSet<BucketId> {
-        let copied = self.copied.iter_mut().find(|(range, _)| *range == buckets);
-        copied.map(|(_, touched)| std::mem::take(touched)).unwrap_or_default()
+    /// The positions of the slots of those of these buckets that are the tier's.
+    fn places(&self, buckets: BucketRange) -> std::ops::Range<usize> {
+        let end = (buckets.last.saturating_add(1).saturating_sub(self.first) as usize).min(self.slots.len());
+        (buckets.first.saturating_sub(self.first) as usize).min(end)..end
     }
 
     /// How many writes to these buckets have begun and not ended. A move waits for 0 after it has made them read-only.
     pub fn writes_in_flight(&self, buckets: BucketRange) -> u64 {
-        let end = (buckets.last as usize + 1).min(self.slots.len());
-        self.slots
-            .get(buckets.first as usize..end)
-            .unwrap_or_default()
-            .iter()
-            .map(|s| u64::from(s.writes_in_flight))
-            .sum()
+        self.slots[self.places(buckets)].iter().map(|slot| u64::from(slot.writes_in_flight)).sum()
     }
 
     /// Checks that all buckets of a scan are readable and lists the scan until `end_scan`.
@@ -279,6 +282,11 @@ impl BucketGuard {
         self.scans.retain(|(other, _)| *other != id);
     }
 
+    /// The scans that are running, the oldest first.
+    pub fn scans(&self) -> impl Iterator<Item = ScanId> {
+        self.scans.iter().map(|(id, _)| *id)
+    }
+
     /// Whether a running scan reads one of these buckets. Their rows must stay until it does not.
     pub fn is_scanned(&self, buckets: BucketRange) -> bool {
         self.scans.iter().any(|(_, ranges)| ranges.iter().any(|range| range.overlaps(buckets)))
@@ -287,7 +295,7 @@ impl BucketGuard {
     /// The ranges of buckets that can be read here.
     pub fn readable(&self) -> Vec<BucketRange> {
         let mut ranges: Vec<BucketRange> = Vec::new();
-        for (bucket, slot) in (0 as BucketId..).zip(&self.slots) {
+        for (bucket, slot) in (self.first..).zip(&self.slots) {
             if !matches!(slot.state, BucketState::Active | BucketState::ReadOnly) {
                 continue;
             }
@@ -344,7 +352,7 @@ mod tests {
     /// A guard of a master that has been one for a while.
     fn guard() -> BucketGuard {
         let mut guard = BucketGuard::new("i1");
-        let tenure = guard.set_version(7, 10, true).unwrap();
+        let tenure = guard.set_version(7, BucketRange::new(1, 10), true).unwrap();
         guard.inherited(tenure);
         guard.set_state(range(1, 5), BucketState::Active);
         guard
@@ -417,10 +425,10 @@ mod tests {
     fn what_a_new_master_has_from_the_one_before_is_unsettled() {
         let mut guard = guard();
         let all = [range(4, 5)];
-        assert_eq!(guard.set_version(8, 10, true), None, "it was the master already");
+        assert_eq!(guard.set_version(8, BucketRange::new(1, 10), true), None, "it was the master already");
         assert_eq!(guard.unsettled_among(&all), []);
-        guard.set_version(9, 10, false);
-        let tenure = guard.set_version(10, 10, true).unwrap();
+        guard.set_version(9, BucketRange::new(1, 10), false);
+        let tenure = guard.set_version(10, BucketRange::new(1, 10), true).unwrap();
         guard.settle(&[(4, 0)]);
         assert_eq!(guard.unsettled_among(&all), [(4, 0), (5, 0)], "others may read more than was settled");
         guard.inherited(tenure - 1);
@@ -432,7 +440,7 @@ mod tests {
     #[test]
     fn a_replica_serves_only_who_accepts_its_delay() {
         let mut guard = guard();
-        guard.set_version(8, 10, false);
+        guard.set_version(8, BucketRange::new(1, 10), false);
         assert_eq!(code(guard.check_read(1, false)), Code::NoMaster);
         assert_eq!(guard.check_read(1, true), Ok(()));
         assert_eq!(code(guard.begin_write(1)), Code::NoMaster);

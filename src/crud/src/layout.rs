@@ -26,6 +26,10 @@ pub struct Layout {
     pub is_shown_as_stored: bool,
     /// Positions of the columns that users see.
     pub visible: Vec<usize>,
+    /// During a relocation: tells the tuples that no scan may show.
+    pub hides: Option<fn(&Layout, &[u8]) -> bool>,
+    /// The highest bucket of its tiers; 0 when it has always been in the first.
+    pub(crate) bucket_last: u32,
     /// The interim definition that this one has followed: whole rows that were on their way are completed by it.
     interim: Option<Arc<Layout>>,
     /// Whether rows are checked for more than box checks.
@@ -55,6 +59,13 @@ impl Layout {
             positions: visible.iter().map(|at| (table.columns[*at].name.as_str().into(), *at)).collect(),
             is_strict: table.is_checked(),
             interim: None,
+            hides: table.is_relocating().then_some(Self::is_out_of_tier),
+            bucket_last: table
+                .location
+                .present
+                .as_ref()
+                .and_then(|all| all.tiers().pop())
+                .map_or(0, |last| last.offset + last.count),
             visible,
             fills,
             cells,
@@ -79,6 +90,12 @@ impl Layout {
             let interim = self.interim.as_deref().filter(|interim| interim.table.check_request(version).is_ok());
             interim.filter(|_| writes_whole_rows()).ok_or(error)
         })
+    }
+
+    /// Whether scans show a stored tuple.
+    #[inline]
+    pub fn shows(&self, tuple: &[u8]) -> bool {
+        self.hides.is_none_or(|hides| !hides(self, tuple))
     }
 
     /// Whether rows are spread over buckets.

@@ -15,6 +15,7 @@ pub mod guard;
 pub mod json;
 pub mod layout;
 pub mod moment;
+pub mod rebucket;
 pub mod report;
 pub mod request;
 pub mod retry;

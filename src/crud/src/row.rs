@@ -7,7 +7,7 @@
 use crate::cell::double;
 use crate::layout::Layout;
 use model::msgpack::{self, Reader};
-use model::{BucketId, Code, Error, Result, Value};
+use model::{BucketId, Code, Error, Result, TierBuckets, Tiering, Value};
 use std::cmp::Ordering;
 
 /// Writes rows and keys of one table. `bucket_count` is the tier's; 0 for a global table.
@@ -206,7 +206,7 @@ impl<'a> RowWriter<'a> {
         let mut columns = Reader::new(&out[start..]);
         columns.array_len()?;
         columns.skip()?;
-        let bucket = self.bucket_of(columns, places)?;
+        let bucket = self.bucket_of_parts(crate::rebucket::parts(columns, places))?;
         let end = out.len() - columns.rest().len();
         let place = if self.is_wide() { 5 } else { 3 };
         let bytes = bucket.to_be_bytes();
@@ -225,21 +225,20 @@ impl<'a> RowWriter<'a> {
         Ok(bucket)
     }
 
-    /// The bucket of the stored values that `columns` stands before.
-    fn bucket_of(&self, columns: Reader<'_>, places: &[usize]) -> Result<BucketId> {
-        let mut hasher = sharding::KeyHasher::default();
-        for &place in places {
-            let mut at = columns;
-            for _ in 0..place {
-                at.skip()?;
-            }
-            hasher.push_raw(&mut at)?;
+    /// The bucket of a sharding key; `part` finds each of its stored values.
+    ///
+    /// Errors: `Argument` for broken bytes.
+    #[inline]
+    pub fn bucket_of_parts<'v>(&self, part: impl Fn(usize) -> Result<Reader<'v>>) -> Result<BucketId> {
+        let hash = self.layout.hash(&part)?;
+        match &self.layout.table.location.present {
+            None => Ok(sharding::bucket_of(hash, self.bucket_count)),
+            Some(tiering) => Ok(sharding::bucket_in(self.layout.tier(tiering, part)?, hash)),
         }
-        Ok(sharding::bucket_of(hasher.finish(), self.bucket_count))
     }
 
     fn is_wide(&self) -> bool {
-        self.bucket_count > u32::from(u16::MAX)
+        self.bucket_count.max(self.layout.bucket_last) > u32::from(u16::MAX)
     }
 
     fn not_an_array(&self, what: &str) -> Error {
@@ -363,10 +362,8 @@ impl RowWriter<'_> {
         Ok(())
     }
 
-    /// The hashes of the sharding key, and of all values, in an array that is a primary key or a sharding key.
-    ///
-    /// Errors: as `key`; `ValueOutOfRange` when no row can have it.
-    pub fn hashes_of_key(&self, key: &[u8]) -> Result<(u64, u64)> {
+    /// An array that is a primary key or a sharding key, with stored values, and its columns.
+    fn stored_key(&self, key: &[u8]) -> Result<(Vec<u8>, &[usize])> {
         let (layout, mut reader) = (self.layout, Reader::new(key));
         let given = reader.array_len()?;
         let columns = [&layout.table.primary_key, &layout.sharding].into_iter().find(|columns| columns.len() == given);
@@ -381,23 +378,36 @@ impl RowWriter<'_> {
                 return Err(of_column(layout, position, Error::new(Code::ValueOutOfRange, "it can not hold this key")));
             }
         }
+        Ok((stored, columns))
+    }
+
+    /// The tier of such a key by a tiering of the table. Errors: as `hashes_of_key`.
+    pub fn tier_of_key<'t>(&self, tiering: &'t Tiering, key: &[u8]) -> Result<&'t TierBuckets> {
+        let (stored, columns) = self.stored_key(key)?;
+        let value = |part: usize| {
+            crate::compare::field_of(&stored, columns.iter().position(|at| *at == self.layout.sharding[part])?)
+        };
+        self.layout.tier(tiering, |part| Ok(Reader::new(value(part).unwrap_or_default())))
+    }
+
+    /// The hashes of the sharding key, and of all values, in an array that is a primary key or a sharding key.
+    ///
+    /// Errors: as `key`; `ValueOutOfRange` when no row can have it.
+    pub fn hashes_of_key(&self, key: &[u8]) -> Result<(u64, u64)> {
+        let (stored, columns) = self.stored_key(key)?;
         let hash = |of: &[usize]| -> Result<u64> {
             let mut hasher = sharding::KeyHasher::default();
             let value = |column| crate::compare::field_of(&stored, columns.iter().position(|given| given == column)?);
             of.iter().filter_map(value).try_for_each(|value| hasher.push_raw(&mut Reader::new(value)))?;
             Ok(hasher.finish())
         };
-        Ok((hash(&layout.sharding)?, hash(columns)?))
+        Ok((hash(&self.layout.sharding)?, hash(columns)?))
     }
 
     /// The bucket of a sharding key's stored values, in the order of the sharding key.
     ///
     /// Errors: `Argument` for broken bytes.
     pub fn bucket_of_stored_values(&self, values: &[&[u8]]) -> Result<BucketId> {
-        let mut hasher = sharding::KeyHasher::default();
-        for value in values {
-            hasher.push_raw(&mut Reader::new(value))?;
-        }
-        Ok(sharding::bucket_of(hasher.finish(), self.bucket_count))
+        self.bucket_of_parts(|part| Ok(Reader::new(values.get(part).copied().unwrap_or_default())))
     }
 }

@@ -297,7 +297,7 @@ fn place(layout: &Layout, selection: &Selection, order: &TupleOrder, tuple: &[u8
     if !is_behind || !accepts(near) || !selection.filters.iter().all(|filter| filter.accepts(layout, tuple)) {
         return Place::Skipped;
     }
-    Place::Wanted
+    if layout.shows(tuple) { Place::Wanted } else { Place::Skipped }
 }
 
 /// Whether the tuple comes after the row with these values of the order's fields.

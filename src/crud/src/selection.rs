@@ -223,6 +223,13 @@ impl Selection {
         writer.bucket_of_stored_values(&values).map(Some)
     }
 
+    /// The one tier that all rows must be in, when an equality names the column of the table's rules.
+    pub fn single_tier<'l>(&self, layout: &'l Layout) -> Option<&'l model::TierBuckets> {
+        let tiering = layout.table.location.present.as_ref()?;
+        let value = self.equal_value(*layout.sharding.get(tiering.part)?)?;
+        layout.tier(tiering, |_| Ok(Reader::new(value))).ok()
+    }
+
     /// The value that a column must have by these conditions.
     fn equal_value(&self, column: usize) -> Option<&[u8]> {
         let within = |condition: &Condition| condition.columns.iter().position(|c| *c == column);

@@ -174,7 +174,8 @@ impl Slicer {
                 self.is_positioned = false;
                 return Ok(Ended::Reached);
             }
-            if self.wants(&bytes[start..])? && is_wanted(&bytes[start..])? {
+            if self.wants(&bytes[start..])? && self.request.layout.shows(&bytes[start..]) && is_wanted(&bytes[start..])?
+            {
                 ends.push(bytes.len() as u32);
                 self.rows += 1;
             } else {
@@ -224,7 +225,7 @@ impl Slicer {
     pub(crate) fn covers(&self, tuple: &[u8]) -> Result<bool> {
         let SliceRequest { layout, ranges, buckets, .. } = &self.request;
         let bucket = if layout.is_sharded() { bucket_of_stored(tuple)? } else { 0 };
-        if layout.is_sharded() && !contains(buckets, bucket) {
+        if layout.is_sharded() && !contains(buckets, bucket) || !layout.shows(tuple) {
             return Ok(false);
         }
         let accepts = |bound: &Option<Condition>| bound.as_ref().is_none_or(|b| b.accepts(layout, tuple));

@@ -71,6 +71,7 @@ macro_rules! doors {
 // picodata.*
 doors! {
     sql queries status create_table drop_table create_index call bucket_id expel switchover recover set_weight help
+    plan balance
     set_setting settings cancel options backup set_labels
 }
 
@@ -92,7 +93,7 @@ doors! {
     discover join raft propose report table_exists catch_up
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
-    move_pull move_release access access_applied schema_applied script lua
+    move_pull move_release relocate leavers census outlook access access_applied schema_applied script lua
     tasks task_end task_offer roles_applied role_call
 }
 

@@ -14,12 +14,14 @@
 //! look            a plan may count on i2's report, and knows when its lease is over
 //! ```
 
-use crate::{Observed, Raft, View};
+use crate::survey::{Census, Survey};
+use crate::{Action, Observed, Raft, View, first_step, rules};
 use catalog::topology::Topology;
 use catalog::{MoveId, SchemaId, Setting, State};
-use model::InstanceName;
+use model::{InstanceName, ReplicasetName, TierName};
 use replication::lease::Grants;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
 /// How long a step that failed rests.
@@ -39,6 +41,11 @@ pub struct Leader {
     looked: u64,
     /// How often the leader looks at least, unless its process stands still.
     looks_every: u64,
+    survey: Arc<Survey>,
+    /// The latest version among each tier's records, and since when it has been.
+    calm_since: BTreeMap<TierName, (u64, u64)>,
+    /// The catalog version, busy steps and second for which the rules of placement wanted nothing.
+    idle: Option<(u64, usize, u64)>,
 }
 
 /// What the leader notes of one instance.
@@ -63,7 +70,12 @@ impl Known {
     fn observed(&self, now: u64, lease: u64) -> Observed {
         let lease_left = if self.has_ended { 0 } else { self.grants.over_at(self.since, lease).saturating_sub(now) };
         let report = self.report.clone().unwrap_or_default();
-        Observed { silent_ms: self.silent_ms(now), lease_left_ms: lease_left.div_ceil(MS), ..report }
+        Observed {
+            absent_ms: now.saturating_sub(self.heard) / MS,
+            silent_ms: self.silent_ms(now),
+            lease_left_ms: lease_left.div_ceil(MS),
+            ..report
+        }
     }
 }
 
@@ -78,6 +90,9 @@ impl Leader {
             moves_since: BTreeMap::new(),
             looked: now,
             looks_every,
+            survey: Arc::default(),
+            calm_since: BTreeMap::new(),
+            idle: None,
         }
     }
 
@@ -166,6 +181,25 @@ impl Leader {
         }
     }
 
+    /// Masters have told of their rows.
+    pub fn surveyed(&mut self, state: &State, answers: impl IntoIterator<Item = (ReplicasetName, Census)>) {
+        Arc::make_mut(&mut self.survey).take(state, answers);
+        self.idle = None;
+    }
+
+    pub fn survey(&self) -> &Survey {
+        &self.survey
+    }
+
+    /// As the function `plan`, but that tiers are weighed only when something has changed, and once a second.
+    pub fn plan(&mut self, view: &View<'_>) -> Option<Action> {
+        let occasion = Some((view.state.version, view.busy.len(), self.looked / (1_000 * MS)));
+        let action = first_step(view, rules::URGENT)
+            .or_else(|| (self.idle != occasion).then(|| first_step(view, rules::PLACING))?);
+        self.idle = occasion.filter(|_| action.is_none());
+        action
+    }
+
     /// What to plan on.
     pub fn look<'s>(&mut self, state: &'s State, raft: Raft, now: u64) -> View<'s> {
         self.excuse_stop(now);
@@ -173,10 +207,20 @@ impl Leader {
         if self.pending_since.map(|(id, _)| id) != pending {
             self.pending_since = pending.map(|id| (id, now));
         }
-        self.moves_since.retain(|id, _| state.placement.moves.contains_key(id));
+        let is_unbraked = state.settings.boolean(Setting::Balance) && state.settings.count(Setting::MoveMibPerS) == 0;
+        self.moves_since.retain(|id, _| is_unbraked && state.placement.moves.contains_key(id));
         for id in state.placement.moves.keys() {
             self.moves_since.entry(*id).or_insert(now);
         }
+        let calm = |tier: &TierName| {
+            let version =
+                state.topology.instances_of(tier).map(|one| state.topology.part_version(one)).max().unwrap_or(0);
+            (
+                tier.clone(),
+                self.calm_since.get(tier).copied().filter(|(known, _)| *known == version).unwrap_or((version, now)),
+            )
+        };
+        self.calm_since = state.topology.tiers.keys().map(calm).collect();
         self.busy.retain(|_, until| *until > now);
         let lease = state.settings.count(Setting::LeaseMs) as u64 * MS;
         let since_ms = |since: u64| now.saturating_sub(since) / MS;
@@ -188,6 +232,8 @@ impl Leader {
             pending_ms: self.pending_since.map_or(0, |(_, since)| since_ms(since)),
             moves_ms: self.moves_since.iter().map(|(id, since)| (*id, since_ms(*since))).collect(),
             busy: self.busy.keys().cloned().collect(),
+            survey: Arc::clone(&self.survey),
+            calm_ms: self.calm_since.iter().map(|(tier, (_, since))| (tier.clone(), since_ms(*since))).collect(),
         }
     }
 

@@ -6,18 +6,27 @@
 //! and every proposal a guard, so that a step that came too late is refused.
 
 pub mod action;
+mod arrangement;
+mod balance;
 pub mod leader;
+pub mod outlook;
 mod rules;
+pub mod survey;
 pub mod view;
 
 pub use action::{Action, Step};
+pub use balance::FILL_PERCENT;
 pub use leader::Leader;
 pub use view::{Fenced, Follows, InStep, Observed, Raft, SchemaReport, View};
 
 /// The most urgent step that is not `busy`.
 pub fn plan(view: &View<'_>) -> Option<Action> {
+    first_step(view, rules::URGENT).or_else(|| first_step(view, rules::PLACING))
+}
+
+fn first_step(view: &View<'_>, rules: &[(&'static str, rules::Rule)]) -> Option<Action> {
     let planned_on = view.state.version;
-    rules::RULES.iter().find_map(|(rule, steps)| {
+    rules.iter().find_map(|(rule, steps)| {
         let step = steps(view).into_iter().find(|step| !view.busy.contains(&step.key()))?;
         Some(Action { rule, step, planned_on })
     })

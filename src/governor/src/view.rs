@@ -2,10 +2,12 @@
 //!
 //! What is not known is None or absent, and the rules do nothing about it: the module asks, and the next plan knows.
 
+use crate::survey::Survey;
 use catalog::{Instance, MoveId, SchemaId, Setting, State};
-use model::{Format, InstanceName, RaftId, ReplicasetName};
+use model::{Format, InstanceName, RaftId, ReplicasetName, TierName};
 use replication::Kept;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Everything that a plan depends on.
 #[derive(Clone, Debug)]
@@ -16,10 +18,13 @@ pub struct View<'a> {
     pub instances: BTreeMap<InstanceName, Observed>,
     /// Milliseconds that this leader has seen the pending schema change pending.
     pub pending_ms: u64,
-    /// Milliseconds that this leader has seen each move under way.
+    /// Milliseconds that this leader has seen each move under way at full speed.
     pub moves_ms: BTreeMap<MoveId, u64>,
     /// Keys of steps that are being carried out, or failed so lately that they should rest.
     pub busy: BTreeSet<String>,
+    pub survey: Arc<Survey>,
+    /// Milliseconds for which this leader has seen no instance or replicaset of each tier change.
+    pub calm_ms: BTreeMap<TierName, u64>,
 }
 
 /// Raft's own membership.
@@ -40,6 +45,10 @@ pub struct Observed {
     pub incarnation: Option<u64>,
     /// Milliseconds since it last answered, or since this leader began to lead.
     pub silent_ms: u64,
+    /// The same, but that a closed port does not count as endless silence.
+    pub absent_ms: u64,
+    /// Its `memtx_memory`; older builds do not say it.
+    pub memory_bytes: Option<u64>,
     /// Milliseconds until it is certain that the instance has no lease as a master, if it does not answer again.
     pub lease_left_ms: u64,
     /// The catalog version of the instance's part in the cluster (`Topology::part_version`) that it had applied when it
@@ -124,9 +133,9 @@ impl View<'_> {
         self.observed(instance).filter(|observed| observed.seen == part_version)
     }
 
-    /// Whether the instance is known to have diverged: it has rows that a change of master did not keep.
+    /// Whether the instance is to discard its rows: it was set free, or has some that a change of master did not keep.
     pub fn is_stray(&self, instance: &Instance) -> bool {
-        self.observed(instance).is_some_and(|observed| observed.stray)
+        instance.transfer.is_some() || self.observed(instance).is_some_and(|observed| observed.stray)
     }
 
     /// Whether the instance's disk is known to be full: it can be no master of use, and acknowledges nothing.
@@ -145,6 +154,14 @@ impl View<'_> {
     pub fn is_heard(&self, instance: &Instance) -> bool {
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
         self.observed(instance).is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
+    }
+
+    pub fn absent_ms(&self, instance: &Instance) -> u64 {
+        self.instances.get(&instance.name).map_or(0, |observed| observed.absent_ms)
+    }
+
+    pub fn calm_ms(&self, tier: &TierName) -> u64 {
+        self.calm_ms.get(tier).copied().unwrap_or(0)
     }
 
     /// Whether the instance can be asked to do something now.

@@ -248,7 +248,7 @@ impl Comparison {
 }
 
 /// The order of two values; None where there is none, for NaN.
-fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
+pub(crate) fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
     use Value::*;
     Ok(match (left, right) {
         (Boolean(a), Boolean(b)) => Some(a.cmp(b)),

@@ -3,6 +3,7 @@
 use crate::conversion::Rewrites;
 use crate::error::{Code, Error, Result, nearest};
 use crate::ids::{TableId, TierName};
+use crate::location::Location;
 use crate::program::{Program, Step, Surroundings};
 use crate::sequence::Sequence;
 use crate::types::ColumnType;
@@ -195,6 +196,8 @@ pub struct Table {
     pub durability: Durability,
     #[serde(default, skip_serializing_if = "Rewrites::is_none")]
     pub rewrites: Rewrites,
+    #[serde(default, skip_serializing_if = "Location::is_plain")]
+    pub location: Location,
 }
 
 /// The hidden primary key of a table that was made without one.
@@ -234,6 +237,41 @@ impl Table {
             Distribution::Global => None,
             Distribution::Sharded { key, .. } => Some(key),
         }
+    }
+
+    /// The tiers that its rows live in; none for a global table.
+    pub fn tiers(&self) -> Vec<&TierName> {
+        match (&self.location.present, &self.distribution) {
+            (Some(tiering), _) => tiering.tiers().into_iter().map(|buckets| &buckets.tier).collect(),
+            (None, Distribution::Sharded { tier, .. }) => vec![tier],
+            (None, Distribution::Global) => vec![],
+        }
+    }
+
+    /// Whether equal keys of both tables come to the same tier.
+    pub fn is_tiered_like(&self, other: &Table) -> bool {
+        match (&self.location.present, &other.location.present) {
+            (Some(own), Some(its)) => own.is_like(its),
+            _ => self.tiers() == other.tiers(),
+        }
+    }
+
+    /// Whether equal keys of both tables have the same hash.
+    pub fn is_keyed_like(&self, other: &Table) -> bool {
+        let is_alike = |(a, b): (&usize, &usize)| self.columns[*a].ty.hashes_like(other.columns[*b].ty);
+        let keys = self.sharding_key().zip(other.sharding_key());
+        keys.is_some_and(|(own, its)| own.len() == its.len() && own.iter().zip(its).all(is_alike))
+    }
+
+    /// Whether rows are on their way to another tier, or what they left behind is being deleted.
+    pub fn is_relocating(&self) -> bool {
+        self.location.shadow.is_some()
+    }
+
+    /// Whether this is that version of the definition, but for where its rows are.
+    pub fn is_same_as(&self, version: u64) -> bool {
+        let (first, last) = self.location.alike;
+        version == self.version || self.version == last && (first..last).contains(&version)
     }
 
     /// How many fields stand before the first column in a stored tuple: the bucket id, for sharded tables.

@@ -10,6 +10,7 @@ use crate::governor;
 use crate::host::door::{self, Admission, Handler};
 use crate::moving;
 use crate::node;
+use crate::outlook;
 use crate::query;
 use crate::replication;
 use crate::roles;
@@ -29,9 +30,11 @@ const FOR_USERS: &[(&str, Handler, Admission)] = &[
     ("picodata.status", admin::status::serve, access::all),
     ("picodata.settings", admin::settings::serve, access::all),
     ("picodata.set_setting", admin::topology::serve_set_setting, access::operator),
-    ("picodata.set_weight", admin::topology::serve_set_weight, access::operator),
+    ("picodata.set_weight", admin::placement::serve_set_weight, access::operator),
+    ("picodata.balance", admin::placement::serve_balance, access::operator),
+    ("picodata.plan", admin::placement::serve_plan, access::all),
     ("picodata.switchover", admin::topology::serve_switchover, access::operator),
-    ("picodata.expel", admin::topology::serve_expel, access::operator),
+    ("picodata.expel", admin::placement::serve_expel, access::operator),
     ("picodata.backup", replication::copying::backup::serve, access::admin),
     ("picodata.recover", admin::recover::serve, access::admin),
     ("picodata.create_table", admin::tables::serve_create_table, access::by_names),
@@ -108,6 +111,10 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (query::moments::END_DOOR, query::moments::serve_end),
     (moving::PULL_DOOR, moving::serve_pull),
     (moving::RELEASE_DOOR, moving::serve_release),
+    (moving::meter::DOOR, moving::meter::serve),
+    (moving::relocation::receiver::DOOR, moving::relocation::receiver::serve),
+    (moving::relocation::estimate::DOOR, moving::relocation::estimate::serve),
+    (outlook::DOOR, outlook::serve),
     (storage::batch::DOOR, storage::batch::serve),
     (storage::select::DOOR, storage::select::serve),
     (storage::procedure::DOOR, storage::procedure::serve),

@@ -38,6 +38,7 @@ mod mastership;
 mod moving;
 mod net;
 mod node;
+mod outlook;
 mod query;
 mod replication;
 mod roles;

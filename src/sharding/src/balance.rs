@@ -1,4 +1,4 @@
-//! Which buckets should move where: three separate steps, as vshard taught the field to take them.
+//! Which buckets should move where, by their count: three separate steps, as vshard taught the field to take them.
 //!
 //! `wanted` says how many buckets each replicaset should have, `routes` which of them to move for that, `due` which moves
 //! to start now. All three are pure and choose alike every time, so that a new leader goes on where the old one stopped,
@@ -65,6 +65,9 @@ pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BT
 pub fn projected(map: &BucketMap, running: &[Route]) -> BucketMap {
     let mut map = map.clone();
     for route in running {
+        if map.owns(&route.to, route.buckets) {
+            continue;
+        }
         // A move outside the map changes nothing.
         let _ = map.assign(route.buckets, &route.to);
     }

@@ -24,7 +24,7 @@
 use model::decimal;
 use model::msgpack::Reader;
 use model::value::UUID_EXT_TYPE;
-use model::{BucketId, Code, Decimal, Error, Result, Value};
+use model::{BucketId, Code, Decimal, Error, Result, Table, TierBuckets, Value};
 use std::io::Write;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -41,6 +41,21 @@ const TAG_UUID: u64 = 7;
 pub fn bucket_of(hash: u64, bucket_count: u32) -> BucketId {
     let at = hash % u64::from(bucket_count.max(1));
     1 + at as BucketId // Below a u32, so nothing is cut off.
+}
+
+/// The bucket of a key's hash in a tier.
+#[inline]
+pub fn bucket_in(buckets: &TierBuckets, hash: u64) -> BucketId {
+    buckets.offset + bucket_of(hash, buckets.count)
+}
+
+/// The bucket of a complete sharding key, by the table's rules. `bucket_count` is that of the table's own tier.
+///
+/// Errors: `WrongType` for an array.
+pub fn bucket_of_key(table: &Table, bucket_count: u32, key: &[&Value]) -> Result<BucketId> {
+    let hash = hash_values(key.iter().copied())?;
+    let tier = table.location.present.as_ref().and_then(|tiering| Some(tiering.tier_of(key.get(tiering.part)?)));
+    Ok(tier.map_or_else(|| bucket_of(hash, bucket_count), |tier| bucket_in(tier, hash)))
 }
 
 /// The hash of a complete sharding key.

@@ -5,10 +5,12 @@
 //! simulator and the exhaustive tests drive the same code as the module.
 
 pub mod balance;
+pub mod fullness;
 pub mod hash;
 pub mod map;
 pub mod moves;
+pub mod sizes;
 
-pub use hash::{KeyHasher, bucket_of, hash_row, hash_values};
+pub use hash::{KeyHasher, bucket_in, bucket_of, bucket_of_key, hash_row, hash_values};
 pub use map::{BucketMap, BucketRange, OwnedRange};
 pub use moves::{Destination, MovePhase, MoveView, Source, Tenure};

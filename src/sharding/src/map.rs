@@ -7,8 +7,9 @@ use model::{BucketId, Code, Epoch, Error, ReplicasetName, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Buckets that a tier can have at most.
+/// Buckets that a tier can have at most, and the highest number of any.
 pub const BUCKETS_MAX: u32 = 1 << 24;
+pub const BUCKET_ID_MAX: BucketId = 1 << 31;
 /// Maps up to this size are looked up in a flat array (two bytes a bucket), larger ones by binary search.
 const FLAT_BUCKETS_MAX: u32 = 1 << 16;
 /// The epoch of the first owner.
@@ -54,7 +55,7 @@ pub struct OwnedRange {
     pub epoch: Epoch,
 }
 
-/// The owners of all buckets from 1 to the tier's count: no gap, no overlap, neighbours merged where owner and epoch
+/// The owners of all buckets of a tier: no gap, no overlap, neighbours merged where owner and epoch
 /// are the same. Serialised as its ranges.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<OwnedRange>", into = "Vec<OwnedRange>")]
@@ -75,12 +76,13 @@ impl BucketMap {
 
     /// A map of these ranges.
     ///
-    /// Errors: `Argument` when they are not all buckets from 1 on in order, without gap or overlap.
+    /// Errors: `Argument` when they are not in order, without gap or overlap.
     pub fn from_ranges(ranges: Vec<OwnedRange>) -> Result<Self> {
-        let mut next: BucketId = 1;
+        let start = ranges.first().map_or(1, |range| range.buckets.first.max(1));
+        let mut next = start;
         for range in &ranges {
             let BucketRange { first, last } = range.buckets;
-            if first != next || last < first || last > BUCKETS_MAX {
+            if first != next || last < first || last > BUCKET_ID_MAX || last - start >= BUCKETS_MAX {
                 let message = format!(
                     "the bucket ranges have a gap, an overlap or an end past {BUCKETS_MAX} at {}",
                     range.buckets
@@ -116,7 +118,17 @@ impl BucketMap {
     }
 
     pub fn bucket_count(&self) -> u32 {
-        self.ranges.last().map_or(0, |range| range.buckets.last)
+        self.buckets().count()
+    }
+
+    /// All buckets of the tier.
+    pub fn buckets(&self) -> BucketRange {
+        let ends = self.ranges.first().zip(self.ranges.last());
+        ends.map_or(BucketRange::new(1, 0), |(first, last)| BucketRange::new(first.buckets.first, last.buckets.last))
+    }
+
+    fn covers(&self, buckets: BucketRange) -> bool {
+        buckets.count() > 0 && self.buckets().contains(buckets.first) && self.buckets().contains(buckets.last)
     }
 
     /// All ranges in order of buckets.
@@ -127,7 +139,7 @@ impl BucketMap {
     /// The range that holds the bucket; None for a bucket outside the map.
     #[inline]
     pub fn lookup(&self, bucket: BucketId) -> Option<&OwnedRange> {
-        let at = bucket.checked_sub(1)? as usize;
+        let at = bucket.checked_sub(self.buckets().first)? as usize;
         if let Some(&n) = self.flat.get(at) {
             return self.ranges.get(usize::from(n));
         }
@@ -152,10 +164,7 @@ impl BucketMap {
 
     /// Whether `replicaset` owns every bucket of the range.
     pub fn owns(&self, replicaset: &ReplicasetName, buckets: BucketRange) -> bool {
-        buckets.count() > 0
-            && buckets.first > 0
-            && buckets.last <= self.bucket_count()
-            && self.parts(buckets).all(|range| range.replicaset == *replicaset)
+        self.covers(buckets) && self.parts(buckets).all(|range| range.replicaset == *replicaset)
     }
 
     /// The highest epoch in the range; 0 when it lies outside the map.
@@ -173,7 +182,7 @@ impl BucketMap {
     ///
     /// Errors: `Argument` when the range is not inside the map.
     pub fn assign(&mut self, buckets: BucketRange, owner: &ReplicasetName) -> Result<Epoch> {
-        if buckets.first == 0 || buckets.count() == 0 || buckets.last > self.bucket_count() {
+        if !self.covers(buckets) {
             let message = format!("buckets {buckets} are not among the {} of the tier", self.bucket_count());
             return Err(Error::new(Code::Argument, message));
         }

@@ -261,11 +261,17 @@ impl World {
                 let Some(source) = self.a.machine.as_mut().filter(|_| self.a.is_up) else { return };
                 let mut scanned = None;
                 // One row a slice, one changed key a slice.
-                let answer = source.pull(&view, pull, 1, |cursor| {
-                    let row = cursor.map_or(0, |at| at + 1);
-                    scanned = Some(row);
-                    (row < 1).then_some(row)
-                });
+                let mut room = 0..1;
+                let answer = source.pull(
+                    &view,
+                    pull,
+                    |_| room.next().is_some(),
+                    |cursor| {
+                        let row = cursor.map_or(0, |at| at + 1);
+                        scanned = Some(row);
+                        (row < 1).then_some(row)
+                    },
+                );
                 let pulled = match answer {
                     Answer::Nothing => return,
                     Answer::SendAgain => match self.slice.clone().expect("a slice that was sent") {

@@ -184,6 +184,8 @@ fn newcomer(number: u64) -> Newcomer {
         address: format!("127.0.0.1:{}", 3300 + number),
         failure_domain: BTreeMap::from([("dc".to_owned(), format!("dc{}", number % 3))]),
         lost_power: false,
+        labels: Default::default(),
+        succeeds: None,
         reads: model::Format::FIRST,
     }
 }
@@ -204,6 +206,7 @@ pub fn table(name: &str, is_global: bool) -> Table {
         state: TableState::Preparing,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     }
 }

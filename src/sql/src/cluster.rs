@@ -5,6 +5,7 @@
 
 use crate::columns::Columns;
 use crate::front::routine::Given;
+use crate::front::statement::PlacementStatement;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, ready};
 use model::{
@@ -81,6 +82,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn bucket_count(&self, tier: &TierName) -> Option<u32>;
     /// The owners of all buckets of the tier, in order of buckets, without gaps.
     fn placement(&self, tier: &TierName) -> Vec<OwnedRange>;
+    /// The owners of all buckets that a table can have rows in.
+    fn owners(&self, table: &Table) -> Vec<OwnedRange> {
+        table.tiers().into_iter().flat_map(|tier| self.placement(tier)).collect()
+    }
     /// The replicaset that this instance is part of.
     fn local_replicaset(&self) -> Option<ReplicasetName>;
     /// The name of this instance, for EXPLAIN.
@@ -389,6 +394,11 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Changes users, roles or rights, as who asks; returns when every instance goes by it.
     async fn change_access(&self, _change: AccessChange, _deadline: Instant) -> Result<()> {
+        Err(for_queries_only())
+    }
+
+    /// Changes tiers or rules, as who asks. Returns warnings, or the plan of a dry run.
+    async fn change_placement(&self, _statement: PlacementStatement, _deadline: Instant) -> Result<Vec<String>> {
         Err(for_queries_only())
     }
 

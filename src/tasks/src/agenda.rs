@@ -241,6 +241,11 @@ impl Agenda {
         }
     }
 
+    /// Goes on reading behind a row that is not this master's.
+    pub fn skip(&mut self, bucket: BucketId, id: Id) {
+        self.read.insert(bucket, id);
+    }
+
     /// Whether the row was read; if not, `load` will find it as it is then.
     fn knows(&self, id: Id) -> bool {
         self.read.get(&id.bucket(self.bucket_count)).is_some_and(|read| id <= *read)

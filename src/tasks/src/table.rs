@@ -80,6 +80,7 @@ pub fn definition(tier: TierName) -> Table {
         checks: Vec::new(),
         durability: Durability::Replicated,
         rewrites: Rewrites::default(),
+        location: Default::default(),
     }
 }
 

@@ -34,3 +34,24 @@ fn decoders_take_their_seeds() {
 fn sql_takes_its_seeds() {
     sql::TARGETS.iter().for_each(run);
 }
+
+/// Each file is named after its decoder.
+#[test]
+fn what_fuzzers_have_found_is_mended() {
+    let panics = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
+    let (seen, report) = (panics.clone(), std::panic::take_hook());
+    // Those of tasks do not reach this thread.
+    std::panic::set_hook(Box::new(move |panic| {
+        if panic.location().is_none_or(|place| !place.file().contains("/registry/")) {
+            seen.lock().unwrap().push(panic.to_string());
+        }
+        report(panic);
+    }));
+    for file in std::fs::read_dir(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/found").unwrap().map(Result::unwrap)
+    {
+        let is_its = |target: &&Target| file.file_name().to_string_lossy().starts_with(target.name);
+        (rooms::TARGETS.iter().chain(sql::TARGETS).find(is_its).unwrap().run)(&std::fs::read(file.path()).unwrap());
+    }
+    let panics = panics.lock().unwrap().clone();
+    assert_eq!(panics, [""; 0]);
+}

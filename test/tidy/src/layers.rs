@@ -5,7 +5,7 @@ use crate::{Finding, Source};
 const MODULE: &str = "src/module/src/";
 
 /// From the top to the bottom; `src/module/src/lib.rs` says what each is for.
-const LAYERS: [&str; 21] = [
+const LAYERS: [&str; 22] = [
     "lib",
     "functions",
     "start",
@@ -17,6 +17,7 @@ const LAYERS: [&str; 21] = [
     "query",
     "crud",
     "schema",
+    "outlook",
     "moving",
     "router",
     "storage",

@@ -243,7 +243,9 @@ impl State {
             ProgramChange::Upload { digest, at, bytes } => programs.upload(*digest, *at, bytes),
             ProgramChange::Role { name, change } => programs.change_role(self, name, change, version),
             ProgramChange::SetLabels { instance, labels, are_given } => {
-                self.topology.instance(instance).and_then(|_| programs.set_labels(instance, labels, *are_given))
+                let record = self.topology.instance(instance)?;
+                self.topology.tier(&record.tier)?.check_inside(instance, &record.failure_domain, Some(labels))?;
+                programs.set_labels(instance, labels, *are_given)
             }
             ProgramChange::SetQueue { name, change } => programs.set_queue(name, *change),
             ProgramChange::SetSchedule { name, schedule } => programs.set_schedule(name, schedule.as_deref()),

@@ -81,7 +81,16 @@ pub const TABLES: &[SystemTable] = &[
     ),
     SystemTable::own(
         "_pico_tier",
-        &[("name", TEXT), ("replication_factor", NUMBER), ("bucket_count", NUMBER), ("can_vote", BOOLEAN)],
+        &[
+            ("name", TEXT),
+            ("replication_factor", NUMBER),
+            ("bucket_count", NUMBER),
+            ("can_vote", BOOLEAN),
+            ("min_in_sync", NUMBER),
+            ("inside", TEXT),
+            ("apart", TEXT),
+            ("masters", TEXT),
+        ],
         |state, _| {
             let tiers = state.topology.tiers.values();
             let row = |tier: &crate::topology::Tier| {
@@ -90,6 +99,10 @@ pub const TABLES: &[SystemTable] = &[
                     number(tier.replication_factor),
                     number(tier.bucket_count),
                     Value::Boolean(tier.can_vote),
+                    optional(tier.policy.min_in_sync, number),
+                    text(&tier.policy.inside),
+                    list(&tier.policy.apart),
+                    text(&tier.policy.masters),
                 ]
             };
             tiers.map(row).collect()

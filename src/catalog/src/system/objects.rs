@@ -42,6 +42,26 @@ pub const TABLES: &[SystemTable] = &[
         },
     ),
     SystemTable::own(
+        "_pico_rule",
+        &[("table_name", TEXT), ("name", TEXT), ("condition", TEXT), ("tier", TEXT)],
+        |state, _| {
+            let rows = |table: &Table| {
+                let tiering = table.location.present.as_ref()?;
+                let column = &table.columns[*table.sharding_key()?.get(tiering.part)?].name;
+                let row = |rule: &model::Rule| {
+                    vec![
+                        text(&table.name),
+                        text(&rule.name),
+                        text(rule.values.to_sql(column)),
+                        text(&rule.buckets.tier),
+                    ]
+                };
+                Some(tiering.rules.iter().map(row).collect::<Vec<_>>())
+            };
+            tables(state).filter_map(rows).flatten().collect()
+        },
+    ),
+    SystemTable::own(
         "_pico_column",
         &[
             ("table_name", TEXT),

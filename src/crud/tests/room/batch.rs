@@ -196,7 +196,7 @@ fn buckets_that_are_elsewhere_are_refused_with_the_version() {
         [op(Verb::Get, 0, &[&user_key(1)]), op(Verb::Replace, 0, &[&ann()]), rows(Verb::Replace, Mode::Each, &[ann()])];
     assert_eq!(world.run(&both), ["1 'ann' 30", "BUCKET_LOCKED@7", "count 0 [0: BUCKET_LOCKED]"]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::Foreign);
-    world.guard.borrow_mut().set_version(8, 30, true);
+    world.guard.borrow_mut().set_version(8, BucketRange::new(1, 30), true);
     assert_eq!(world.run(&both), ["WRONG_BUCKET@8", "WRONG_BUCKET@8", "count 0 [0: WRONG_BUCKET]"]);
 }
 
@@ -288,7 +288,7 @@ fn a_transaction_waits_for_the_table_that_asks_for_most() {
         ["TOO_FEW_IN_SYNC@7", "done", "TOO_FEW_IN_SYNC@7"]
     );
     // A deposed master refuses, and keeps no client waiting for members that it has no more.
-    world.guard.borrow_mut().set_version(8, 30, false);
+    world.guard.borrow_mut().set_version(8, BucketRange::new(1, 30), false);
     assert_eq!(waited(&[insert()]), Some(Durability::Local));
 }
 

@@ -48,6 +48,7 @@ pub fn colors() -> Layout {
         state: TableState::Operable,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     }))
 }
@@ -66,6 +67,7 @@ pub fn table(columns: Vec<Column>) -> Table {
         state: TableState::Operable,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     }
 }
@@ -115,7 +117,7 @@ pub fn user_key(id: i64) -> Vec<u8> {
 /// A guard of an instance that owns all buckets and has been their master for a while.
 pub fn guard() -> RefCell<BucketGuard> {
     let mut guard = BucketGuard::new("i1");
-    let tenure = guard.set_version(7, BUCKETS, true).unwrap();
+    let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).unwrap();
     guard.inherited(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     RefCell::new(guard)

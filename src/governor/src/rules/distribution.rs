@@ -3,14 +3,31 @@
 
 use super::propose;
 use crate::{Step, View};
-use catalog::{Op, Part, ReplicasetState, Tier};
-use sharding::BucketRange;
+use catalog::{Op, Part, ReplicasetState, Tier, Upkeep};
+use model::ReplicasetName;
 use std::cmp::Reverse;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
-    let undistributed =
-        view.state.topology.tiers.values().filter(|tier| view.state.placement.map(&tier.name).is_none());
-    undistributed.filter_map(|tier| distribute(view, tier)).collect()
+    let step = |tier: &Tier| match (view.state.placement.map(&tier.name), tier.is_dropped) {
+        (None, false) if tier.bucket_count > 0 => distribute(view, tier),
+        (Some(_), true) => abandon(view, tier),
+        _ => None,
+    };
+    view.state.topology.tiers.values().filter_map(step).collect()
+}
+
+/// A dropped tier has no tables, but may still have follow-ups of tasks to deliver.
+fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
+    let is_empty = |name: &ReplicasetName| {
+        view.survey.masters.get(name).is_some_and(|census| census.version >= tier.version && census.row_bytes == 0)
+            || !view.state.topology.members(name).any(|member| member.is_online())
+    };
+    let op = Op::Upkeep(Upkeep::Abandon(tier.name.clone()));
+    view.state
+        .owners_in(&[tier.name.clone()].into())
+        .into_iter()
+        .all(is_empty)
+        .then(|| propose(view, op, Part::Buckets(tier.name.clone())))
 }
 
 fn distribute(view: &View<'_>, tier: &Tier) -> Option<Step> {
@@ -19,6 +36,6 @@ fn distribute(view: &View<'_>, tier: &Tier) -> Option<Step> {
         .replicasets_of(&tier.name)
         .filter(|r| view.live_master(&r.name).is_some() && !topology.is_draining(&r.name));
     let first = able.min_by_key(|r| (r.state != ReplicasetState::Ready, Reverse(r.in_sync.len()), r.name.clone()))?;
-    let owners = vec![(BucketRange::new(1, tier.bucket_count), first.name.clone())];
+    let owners = vec![(tier.bucket_range(), first.name.clone())];
     Some(propose(view, Op::AssignBuckets { tier: tier.name.clone(), owners }, Part::Buckets(tier.name.clone())))
 }

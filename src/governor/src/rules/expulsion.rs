@@ -3,6 +3,7 @@
 //! steps.
 
 use super::{propose, propose_for};
+use crate::arrangement::Arrangement;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Move, Op, Part};
 use sharding::MovePhase;
@@ -19,7 +20,10 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let takes_part = |m: &Move| m.from == replicaset.name || (m.to == replicaset.name && m.phase != MovePhase::Aborted);
     let needed = placement.owns_any(&replicaset.name) || placement.moves.values().any(takes_part);
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
-    if view.raft.voters.contains(&instance.raft_id) || view.raft.is_joint || (needed && alone) {
+    if view.raft.voters.contains(&instance.raft_id)
+        || view.raft.is_joint
+        || needed && (alone || awaits_successor(view, instance))
+    {
         return None;
     }
     // The deposed master may still serve until another is named; one that is gone from the catalog is not listened to
@@ -37,4 +41,17 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let (name, incarnation) = (instance.name.clone(), instance.incarnation);
     let op = Op::SetInstanceState { instance: name.clone(), incarnation, state: InstanceState::Expelled };
     Some(propose(view, op, Part::Instance(name)))
+}
+
+/// A member in sync stays until a spare that can take its place has its rows.
+fn awaits_successor(view: &View<'_>, leaver: &Instance) -> bool {
+    let Some(tier) = view.state.topology.tiers.get(&leaver.tier) else { return false };
+    let arrangement = Arrangement::of(view, tier);
+    arrangement.groups.iter().filter(|group| group.is_in_sync(leaver)).any(|group| {
+        let is_coming = |member: &&Instance| {
+            !group.is_in_sync(member) && (member.state != InstanceState::Offline || member.transfer.is_some())
+        };
+        group.crew.iter().any(is_coming)
+            || group.crew.len() < arrangement.factor && arrangement.recruit(group).is_some()
+    })
 }

@@ -11,7 +11,7 @@
 
 use super::propose_for;
 use crate::{Step, View};
-use catalog::{Instance, Op, Replicaset, Setting};
+use catalog::{Instance, Op, Replicaset};
 use model::InstanceName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     };
     let members = view.state.topology.members(&replicaset.name);
     let mut in_sync: BTreeSet<InstanceName> = members.filter(|m| counts(m)).map(|m| m.name.clone()).collect();
-    let min = view.state.settings.count(Setting::MinInSync);
+    let min = view.state.min_in_sync(replicaset);
     for missing in &replicaset.in_sync {
         if in_sync.len() >= min {
             break;
@@ -55,7 +55,7 @@ fn keeps_up(view: &View<'_>, replicaset: &Replicaset, master: &Instance, member:
     let waits_for_it = in_step
         .is_some_and(|in_step| in_step.term == term && in_step.members.get(&member.name) == Some(&member.version));
     let says_so = view.current(member).is_some_and(|observed| {
-        !observed.stray && observed.follows.as_ref().is_some_and(|follows| follows.term == term)
+        !view.is_stray(member) && observed.follows.as_ref().is_some_and(|follows| follows.term == term)
     });
     waits_for_it && says_so
 }

@@ -10,7 +10,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let mut gone = vec![];
     let mut back = vec![];
     for instance in view.state.topology.instances.values() {
-        let ready = view.current(instance).is_some_and(|observed| observed.ready && !observed.stray);
+        let ready = view.current(instance).is_some_and(|observed| observed.ready && !view.is_stray(instance));
         match (instance.state, view.answers(instance)) {
             (InstanceState::Online, _) if view.is_stray(instance) => {
                 gone.push(set(view, instance, InstanceState::Offline));

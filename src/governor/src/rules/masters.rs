@@ -18,7 +18,7 @@
 
 use super::propose_for;
 use crate::{Step, View};
-use catalog::{Instance, Op, Replicaset, Setting};
+use catalog::{Instance, Op, Replicaset};
 use model::InstanceName;
 use replication::{Kept, Vclock};
 use std::cmp::Reverse;
@@ -92,7 +92,7 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
         (!heir.stays(), Reverse(kept.clock.total()), !is_wanted, is_deposed, heir.raft_id)
     })?;
     let mut kept = kept.clone();
-    let min = view.state.settings.count(Setting::MinInSync);
+    let min = view.state.min_in_sync(replicaset);
     if heard.len() == replicaset.in_sync.len() && heard.len() >= min {
         kept.shared = heard.iter().fold(kept.clock.clone(), |shared, (_, other)| shared.shared(&other.clock));
     }

@@ -8,8 +8,11 @@ mod format;
 mod in_sync;
 mod liveness;
 mod masters;
+mod memory;
 mod replication;
 mod schema;
+pub(crate) mod seating;
+mod staffing;
 mod voters;
 
 use crate::{Step, View};
@@ -17,7 +20,7 @@ use catalog::{Entry, Guard, Op, Part, Replicaset};
 
 pub(crate) type Rule = fn(&View<'_>) -> Vec<Step>;
 
-pub(crate) const RULES: &[(&str, Rule)] = &[
+pub(crate) const URGENT: &[(&str, Rule)] = &[
     ("liveness", liveness::steps),
     ("masters", masters::steps),
     ("voters", voters::steps),
@@ -27,8 +30,12 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("schema", schema::steps),
     ("expulsion", expulsion::steps),
     ("distribution", distribution::steps),
-    ("balancing", balancing::steps),
+    ("memory", memory::steps),
 ];
+
+/// These weigh whole tiers, and no answer of an instance makes them urgent.
+pub(crate) const PLACING: &[(&str, Rule)] =
+    &[("staffing", staffing::steps), ("seating", seating::steps), ("balancing", balancing::steps)];
 
 /// A proposal that holds while the part is as it was planned on.
 fn propose(view: &View<'_>, op: Op, part: Part) -> Step {

@@ -4,7 +4,7 @@
 use super::propose;
 use crate::{Step, View};
 use catalog::{Instance, Op, Part, PendingChange};
-use model::InstanceName;
+use model::{InstanceName, ReplicasetName};
 use std::collections::BTreeSet;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
@@ -22,9 +22,10 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     if !masters.is_empty() {
         return vec![Step::ApplySchema { id, instances: masters }];
     }
-    let replicas = behind(view, pending, Instance::is_online);
+    let replicas = behind(view, pending, |i| i.is_online() && !is_excused(view, &i.replicaset));
     // A replica that is asked before its master has checked the rows would count as done when it takes over.
-    let have_masters = view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some());
+    let have_masters =
+        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_excused(view, name));
     if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }
@@ -32,6 +33,11 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
         return vec![propose(view, Op::SchemaCommit { id }, Part::Schema)];
     }
     vec![]
+}
+
+/// Spares and witnesses without a master hold no change up: they have no rows to check, and conform when they are back.
+fn is_excused(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
+    view.state.has_tiers() && view.live_master(replicaset).is_none() && !view.state.placement.owns_any(replicaset)
 }
 
 /// Why a master refused; the first by name.
@@ -46,9 +52,10 @@ fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
 /// What the change waits for, in words: masters first.
 fn unready(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
     let topology = &view.state.topology;
-    let masterless = topology.replicasets.keys().filter(|name| view.live_master(name).is_none());
+    let masterless =
+        topology.replicasets.keys().filter(|name| view.live_master(name).is_none() && !is_excused(view, name));
     let mut waits: Vec<String> = masterless.map(|name| format!("replicaset \"{name}\" has no master online")).collect();
-    let behind = behind(view, pending, Instance::is_online);
+    let behind = behind(view, pending, |i| i.is_online() && !is_excused(view, &i.replicaset));
     // An index on many rows takes long to build.
     let hint = "if it works on many rows, raise the setting schema_timeout_s and the statement's own timeout";
     waits.extend(behind.iter().map(|name| format!("instance \"{name}\" has not finished it; {hint}")));

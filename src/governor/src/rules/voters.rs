@@ -17,7 +17,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     if view.raft.is_joint || view.raft.voters.is_empty() {
         return vec![];
     }
-    let leaves = |i: &Instance| !i.stays() || view.is_stray(i);
+    let leaves = |i: &Instance| !i.stays() || view.is_stray(i) || !may_vote(view, i);
     let leaving = known().find(|i| i.raft_id == view.raft.leader && leaves(i));
     if let Some(step) = leaving.and_then(|leader| hand_over(view, leader)) {
         return vec![step];

@@ -2,18 +2,21 @@
 #![allow(dead_code)] // Each test file uses its part.
 
 use catalog::{Entry, InstanceState, Newcomer, Op, Outcome, State, TierSpec};
+use governor::survey::{Census, Survey};
 use governor::{Action, Fenced, Follows, InStep, Observed, Raft, SchemaReport, Step, View};
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, InstanceName, SchemaChange, Table, TableState, Value,
 };
 use replication::{Kept, Vclock};
 use sharding::MovePhase;
+use sharding::sizes::{Grid, Size};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write;
+use std::sync::Arc;
 
 /// Steps after which a plan that does not come to rest is a failure.
-const STEPS_MAX: usize = 300;
+const STEPS_MAX: usize = 1_000;
 
 type Answer<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -43,6 +46,15 @@ pub struct World {
     pub muted: BTreeSet<InstanceName>,
     /// Whether moves start and do not finish.
     pub moves_held: bool,
+    /// Whether all instances run the newest build.
+    pub is_new: bool,
+    /// Buckets of the first tier, if not 3000.
+    pub bucket_count: Option<u32>,
+    /// Bytes and requests a second of the buckets that have any.
+    pub rows: BTreeMap<u32, (u64, u32)>,
+    /// `memtx_memory` in MiB, where it is not 1024.
+    pub memory: BTreeMap<InstanceName, u64>,
+    survey: Arc<Survey>,
     pending_ms: u64,
     moves_ms: BTreeMap<u64, u64>,
 }
@@ -53,24 +65,35 @@ impl World {
             cluster: "scene".into(),
             id: "b1a5e5c0-0000-4000-8000-000000000001".into(),
             instance: newcomer(name, dc),
-            tier: TierSpec { name: "default".into(), replication_factor, bucket_count: 3000, can_vote: true },
+            tier: TierSpec {
+                name: "default".into(),
+                replication_factor,
+                bucket_count: self.bucket_count.unwrap_or(3000),
+                can_vote: true,
+            },
             settings: BTreeMap::new(),
         })?;
         self.raft = Raft { leader: 1, voters: BTreeSet::from([1]), ..Raft::default() };
         self.appear(name);
+        if self.is_new {
+            self.propose(Op::RaiseFormat { format: Format::NEWEST })?;
+        }
         Ok(())
     }
 
     /// Joins an instance; returns its replicaset.
     pub fn join(&mut self, name: &str, dc: &str, tier: &str) -> Answer<String> {
         let instance = Newcomer { reads: self.reads(name), ..newcomer(name, dc) };
+        let known =
+            self.state.topology.instances.get(&instance.name).filter(|known| known.state != InstanceState::Expelled);
+        let instance = Newcomer { uuid: known.map_or(&instance.uuid, |known| &known.uuid).clone(), ..instance };
         self.propose(Op::Join { instance, tier: tier.into(), replaces: None })?;
         self.appear(name);
         Ok(self.state.topology.instance(&name.into())?.replicaset.to_string())
     }
 
     fn reads(&self, name: &str) -> Format {
-        if self.upgraded.contains(&InstanceName::from(name)) { Format::NEWEST } else { Format::FIRST }
+        if self.is_new || self.upgraded.contains(&InstanceName::from(name)) { Format::NEWEST } else { Format::FIRST }
     }
 
     /// A fresh process, which follows no other.
@@ -88,10 +111,10 @@ impl World {
     /// A diverged instance has discarded its data and rejoins without data.
     pub fn wipe(&mut self, name: &str) -> Answer {
         let known = self.state.topology.instance(&name.into())?;
-        let (old, dc) = (known.uuid.clone(), known.failure_domain.get("dc").cloned().unwrap_or_default());
+        let (old, dc) = (known.uuid.clone(), domains_of(known));
         let tier = known.tier.clone();
         let anew = format!("{}{}", &old[..old.len() - 12], format_args!("{:012x}", known.raft_id + 0xa000));
-        let instance = Newcomer { uuid: anew, ..newcomer(name, &dc) };
+        let instance = Newcomer { uuid: anew, reads: self.reads(name), ..newcomer(name, &dc) };
         self.propose(Op::Join { instance, tier, replaces: Some(old) })?;
         let (term, rows) = self.master_of(&name.into());
         self.seen.insert(name.into(), term);
@@ -159,6 +182,7 @@ impl World {
             if let Some(observed) = self.observed.get_mut(name) {
                 observed.seen = topology.part_version(instance);
                 observed.stray = stray;
+                observed.memory_bytes = self.is_new.then(|| self.memory.get(name).unwrap_or(&1024) << 20);
                 observed.full = self.full.contains(name);
             }
         }
@@ -190,7 +214,7 @@ impl World {
 
     pub fn restart(&mut self, name: &str) -> Answer {
         let known = self.state.topology.instance(&name.into())?;
-        let dc = known.failure_domain.get("dc").cloned().unwrap_or_default();
+        let dc = domains_of(known);
         let tier = known.tier.to_string();
         self.join(name, &dc, &tier).map(|_| ())
     }
@@ -200,6 +224,7 @@ impl World {
         self.state.placement.moves.keys().for_each(|id| *self.moves_ms.entry(*id).or_default() += ms);
         for (name, observed) in &mut self.observed {
             observed.silent_ms = if self.alive.contains(name) { 0 } else { observed.silent_ms + ms };
+            observed.absent_ms = observed.silent_ms;
         }
     }
 
@@ -213,7 +238,40 @@ impl World {
             pending_ms: self.pending_ms,
             moves_ms: self.moves_ms.clone(),
             busy: BTreeSet::new(),
+            survey: Arc::clone(&self.survey),
+            calm_ms: self.state.topology.tiers.keys().map(|tier| (tier.clone(), u64::MAX)).collect(),
         }
+    }
+
+    /// The masters tell the sizes of their buckets, which stay the same.
+    pub fn take_survey(&mut self) {
+        let census = |entry: &catalog::placement::TierMap| {
+            let grid = Grid::new(entry.map.buckets());
+            let reading = |cell| {
+                let (memory, load) = self.rows.get(&grid.buckets_of(cell).first).copied().unwrap_or_default();
+                (cell, Size { memory, disk: 0 }, Some(load))
+            };
+            (
+                entry.map.ranges()[0].replicaset.clone(),
+                Census { readings: (0..grid.cell_count()).map(reading).collect(), ..Census::default() },
+            )
+        };
+        let answers: Vec<_> = self.state.placement.maps.values().map(census).collect();
+        Arc::make_mut(&mut self.survey).take(&self.state, answers);
+        Arc::make_mut(&mut self.survey).take(&self.state, []);
+    }
+
+    /// Instances that were set free discard their data as soon as nobody counts on them.
+    fn follow_transfers(&mut self) -> Answer {
+        let is_free = |i: &&catalog::Instance| {
+            i.transfer.is_some()
+                && i.state == InstanceState::Offline
+                && self.alive.contains(&i.name)
+                && !self.raft.voters.contains(&i.raft_id)
+        };
+        let free: Vec<String> =
+            self.state.topology.instances.values().filter(is_free).map(|i| i.name.to_string()).collect();
+        free.iter().try_for_each(|name| self.wipe(name))
     }
 
     /// Masters find all live replicas in step that follow them and no other.
@@ -306,6 +364,7 @@ impl World {
     /// Plans and carries out until there is nothing to do.
     pub fn run_plans(&mut self, steps: Option<usize>, out: &mut String) -> Result<(), Box<dyn Error>> {
         for _ in 0..steps.unwrap_or(STEPS_MAX) {
+            self.follow_transfers()?;
             let Some(action) = governor::plan(&self.view()) else { return Ok(()) };
             writeln!(out, "{}: {}", action.rule, action.step)?;
             self.carry_out(action, out)?;
@@ -374,6 +433,11 @@ impl World {
     }
 }
 
+fn domains_of(instance: &catalog::Instance) -> String {
+    instance.failure_domain.values().cloned().collect::<Vec<_>>().join("/")
+}
+
+/// `dc` may go on with a host: `a/h1`.
 fn newcomer(name: &str, dc: &str) -> Newcomer {
     // The UUID comes from the name, so a restart has the same one.
     let digits: String = name.bytes().map(|byte| format!("{byte:02x}")).collect();
@@ -381,8 +445,14 @@ fn newcomer(name: &str, dc: &str) -> Newcomer {
         name: name.into(),
         uuid: format!("{digits:0>32}"),
         address: format!("{name}:3301"),
-        failure_domain: (!dc.is_empty()).then(|| ("dc".to_owned(), dc.to_owned())).into_iter().collect(),
+        failure_domain: ["dc", "host"]
+            .into_iter()
+            .zip(dc.split_terminator('/'))
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect(),
         lost_power: false,
+        labels: Default::default(),
+        succeeds: None,
         reads: Format::FIRST,
     }
 }
@@ -421,6 +491,7 @@ pub fn create_table(name: &str) -> Op {
         state: TableState::Preparing,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     };
     Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, timeout_ms: 0, by: model::access::ADMIN }

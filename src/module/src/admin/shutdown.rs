@@ -44,7 +44,7 @@ fn try_to_hand_over(node: &Node, deadline: Deadline) -> Result<()> {
     if !others.any(|other| replicaset.in_sync.contains(&other.name)) {
         return Err(Error::new(Code::Conflict, "no other member is in sync"));
     }
-    let master = topology::hand_over(node, &replicaset.name, None, deadline)?;
+    let master = topology::hand_over(node, &replicaset.name, (None, false), deadline)?;
     log::info!("picodata: {master} is the master in place of this instance, which ends");
     Ok(())
 }

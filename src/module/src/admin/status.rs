@@ -4,6 +4,7 @@ use crate::host::Call;
 use crate::moving::troubles;
 use crate::node::progress::{self, Lag};
 use crate::node::{self, Node};
+use crate::outlook::{self, Bulletin};
 use catalog::{Instance, InstanceState, Move, Replicaset, State};
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_map_len, write_nil, write_str, write_uint};
@@ -12,16 +13,17 @@ use sharding::MovePhase;
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut out = Vec::with_capacity(1024);
-    write_status(node, &node.state(), &mut out);
+    write_status(node, &node.state(), &mut out)?;
     call.reply(&out)
 }
 
-fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) {
+fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
+    let bulletin = outlook::bulletin(state);
     let raft = node.raft.status();
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshots();
-    write_map_len(out, 15);
+    write_map_len(out, 16);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
@@ -41,7 +43,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) {
     write_str(out, "replicasets");
     write_array_len(out, topology.replicasets.len());
     for replicaset in topology.replicasets.values() {
-        write_replicaset(state, replicaset, out);
+        write_replicaset(state, replicaset, &bulletin, out);
     }
     let differs = topology.instances.values().filter(|instance| instance.is_online()).flat_map(|instance| {
         let found = progress::lag(node, &instance.name).schema.into_iter().flat_map(|schema| schema.differs);
@@ -51,6 +53,8 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) {
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
+    write_str(out, "work");
+    wire::message::encode(&bulletin.work).map(|work| out.extend(work))
 }
 
 fn write_move(m: &Move, out: &mut Vec<u8>) {
@@ -89,7 +93,7 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     write_str(out, "voter");
     write_bool(out, raft.membership.is_voter(instance.raft_id));
     write_str(out, "leaving");
-    write_bool(out, !instance.stays() && instance.state != InstanceState::Expelled);
+    write_bool(out, instance.expelling && instance.state != InstanceState::Expelled);
     optional_number(out, "log_behind", entries);
     text(out, "raft_error", error.as_deref());
     text(out, "build", build.as_ref().map(|build| build.version.as_str()));
@@ -99,13 +103,17 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     texts(out, "users_by_hand", &schema.map_or_else(Vec::new, |schema| schema.users_by_hand));
 }
 
-fn write_replicaset(state: &State, replicaset: &Replicaset, out: &mut Vec<u8>) {
+fn write_replicaset(state: &State, replicaset: &Replicaset, bulletin: &Bulletin, out: &mut Vec<u8>) {
     let map = state.placement.map(&replicaset.tier);
     let buckets = map.map_or(0, |map| {
         let owned = map.ranges().iter().filter(|range| range.replicaset == replicaset.name);
         owned.map(|range| u64::from(range.buckets.count())).sum()
     });
-    write_map_len(out, 7);
+    let (used, bytes) = bulletin.bytes.get(&replicaset.name).copied().unzip();
+    write_map_len(out, 10);
+    optional_number(out, "bytes", bytes);
+    optional_number(out, "memory_used", used);
+    optional_number(out, "memory", state.topology.memory_of(&replicaset.name));
     text(out, "name", Some(replicaset.name.as_str()));
     text(out, "master", replicaset.master.as_ref().map(|master| master.as_str()));
     number(out, "buckets", buckets);

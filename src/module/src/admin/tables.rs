@@ -184,6 +184,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
         state: TableState::Preparing,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability,
     };
     table.primary_key = positions(&table, &options.primary_key)?;

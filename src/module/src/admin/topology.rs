@@ -1,18 +1,10 @@
-//! Changes of the cluster that an operator asks for: `picodata.expel`, `picodata.switchover`, `picodata.set_weight`,
-//! `picodata.set_setting`.
+//! `picodata.switchover` and `picodata.set_setting`.
 
 use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
-use catalog::{Instance, Op};
+use catalog::{Instance, Op, Upkeep};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
-
-/// `picodata.expel(name)`: returns the catalog version once the cluster has agreed to let the instance go.
-pub fn serve_expel(call: &mut Call<'_>) -> Result<()> {
-    let mut reader = arguments(call, 1, "picodata.expel takes the name of an instance")?;
-    let instance = reader.str()?.into();
-    change(call, Op::Expel { instance })
-}
 
 /// `picodata.switchover(replicaset[, instance])`: the master of a replicaset hands over to another member in sync, to
 /// this one if it is named. Returns the name of the new master.
@@ -29,21 +21,21 @@ pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
         false => None,
     };
     let node = node::get()?;
-    let master = hand_over(node, &replicaset, wanted, Deadline::after(TIMEOUT_DEFAULT))?;
+    let master = hand_over(node, &replicaset, (wanted, true), Deadline::after(TIMEOUT_DEFAULT))?;
     let mut reply = Vec::new();
     write_str(&mut reply, master.as_str());
     call.reply(&reply)
 }
 
 /// Has the master of a replicaset hand over, to any member in sync if none is named, and waits for it. Returns the new
-/// master.
+/// master. One that `is_chosen` by an operator is not handed back by the governor.
 ///
 /// Errors: `Conflict` when no member can take over, or the one named did not keep up; `Unknown` when the switchover is
 /// in the catalog and was not carried out in time.
 pub fn hand_over(
     node: &Node,
     name: &ReplicasetName,
-    wanted: Option<InstanceName>,
+    (wanted, is_chosen): (Option<InstanceName>, bool),
     deadline: Deadline,
 ) -> Result<InstanceName> {
     let state = node.state();
@@ -61,7 +53,11 @@ pub fn hand_over(
     if replicaset.master.as_ref() == Some(&to) {
         return Ok(to);
     }
-    node.propose(Op::HandOver { replicaset: name.clone(), to: to.clone() }, deadline)?;
+    let op = match is_chosen && state.has_tiers() {
+        true => Op::Upkeep(Upkeep::ChooseMaster { replicaset: name.clone(), master: to.clone() }),
+        false => Op::HandOver { replicaset: name.clone(), to: to.clone() },
+    };
+    node.propose(op, deadline)?;
     let master = node.wait_for(deadline, "the master to hand over", |state| {
         let replicaset = state.topology.replicasets.get(name)?;
         replicaset.master.clone().filter(|_| replicaset.master_term > before)
@@ -76,35 +72,14 @@ pub fn hand_over(
     Err(Error::new(Code::Conflict, format!("instance \"{to}\" did not keep up: \"{master}\" is the master")))
 }
 
-/// `picodata.set_weight(replicaset, weight)`.
-pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
-    let mut reader = arguments(call, 2, "picodata.set_weight takes the name of a replicaset and a weight")?;
-    let replicaset = reader.str()?.into();
-    let weight = reader.uint()?;
-    let weight =
-        u32::try_from(weight).map_err(|_| Error::new(Code::Argument, format!("a weight of {weight} is too large")))?;
-    change(call, Op::SetWeight { replicaset, weight })
-}
-
 /// `picodata.set_setting(name, value)`; nil resets it to its default.
 pub fn serve_set_setting(call: &mut Call<'_>) -> Result<()> {
-    let mut reader = arguments(call, 2, "picodata.set_setting takes the name of a setting and a value")?;
-    let name = reader.str()?.to_owned();
-    let value = reader.value()?;
-    change(call, Op::PutSetting { name, value })
-}
-
-fn arguments<'a>(call: &'a Call<'_>, count: usize, usage: &str) -> Result<Reader<'a>> {
     let mut reader = Reader::new(call.args());
-    if reader.array_len()? != count {
-        return Err(Error::new(Code::Argument, usage));
+    if reader.array_len()? != 2 {
+        return Err(Error::new(Code::Argument, "picodata.set_setting takes the name of a setting and a value"));
     }
-    Ok(reader)
-}
-
-fn change(call: &mut Call<'_>, op: Op) -> Result<()> {
-    let answer = node::get()?.propose(op, Deadline::after(TIMEOUT_DEFAULT))?;
+    let op = Op::PutSetting { name: reader.str()?.to_owned(), value: reader.value()? };
     let mut reply = Vec::new();
-    write_uint(&mut reply, answer.version);
+    write_uint(&mut reply, node::get()?.propose(op, Deadline::after(TIMEOUT_DEFAULT))?.version);
     call.reply(&reply)
 }

@@ -13,8 +13,8 @@ use model::{BucketId, Code, Error, Result, Rights, SchemaChange, TableId};
 
 /// The arguments of `call(table, key, 'read'|'write', function, args[, opts])`.
 pub struct AtKey<'a> {
-    pub place: (TableId, BucketId),
-    stored_key: Vec<u8>,
+    pub table: TableId,
+    pub stored_key: Vec<u8>,
     pub is_write: bool,
     pub function: &'a str,
     pub arguments: &'a [u8],
@@ -25,9 +25,10 @@ pub struct AtKey<'a> {
 pub fn call(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy();
     let at = at_key(Args::new(call.name(), &bytes)?)?;
-    let request = procedure::write_args(&at.stored_key, at.is_write, at.function, at.arguments);
+    let request =
+        |key: &[u8], switched| Ok(procedure::write_args(key, at.is_write, at.function, at.arguments, switched));
     let function = Remote { door: procedure::DOOR, here: procedure::answer, is_write: at.is_write };
-    call.reply(&router::get()?.run_at_owner(at.place, &function, &request, at.deadline)?)
+    call.reply(&router::get()?.run_at_key((at.table, &at.stored_key), &function, request, at.deadline)?)
 }
 
 /// Errors: `Argument`, `NoSuchTable`, those of a key.
@@ -50,8 +51,8 @@ pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
         return Err(Error::new(Code::Argument, message));
     }
     let mut stored_key = Vec::new();
-    let place = (route.layout.table.id, bucket_of_key(&route, key, &mut stored_key)?);
-    Ok(AtKey { place, stored_key, is_write, function, arguments, deadline })
+    bucket_of_key(&route, key, &mut stored_key)?;
+    Ok(AtKey { table: route.layout.table.id, stored_key, is_write, function, arguments, deadline })
 }
 
 /// Appends a primary key as it is stored; returns its bucket.

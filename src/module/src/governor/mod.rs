@@ -10,6 +10,7 @@ mod steps;
 use crate::host::{Deadline, Event, clock, failpoint, fiber};
 use crate::node::progress::{self, Build, Lag};
 use crate::node::{self, Node};
+use crate::outlook::Office;
 use catalog::State;
 use governor::{Leader, Raft};
 use model::{Code, InstanceName, Result};
@@ -30,6 +31,9 @@ const LOOK_SOON_MS: u64 = 5;
 const ROUND_MS: u64 = 50;
 /// How long the majority may take to do so.
 const ROUND_TIMEOUT_MS: u64 = 500;
+/// How often masters are asked for the sizes of their buckets; sooner while some are not known.
+const SURVEY_S: f64 = 1.0;
+const SURVEY_SOON_S: f64 = 0.2;
 const NS_IN_MS: u64 = 1_000_000;
 
 thread_local! {
@@ -67,13 +71,21 @@ struct Term {
     wakeup: Rc<Event>,
     number: u64,
     leader: Rc<RefCell<Leader>>,
+    office: Rc<Office>,
     observers: BTreeMap<InstanceName, Rc<Observer>>,
 }
 
 impl Term {
     fn new(node: &'static Node, wakeup: Rc<Event>) -> Self {
         let leader = Rc::new(RefCell::new(Leader::new(clock::since_boot_ns(), LOOK_MS * NS_IN_MS)));
-        Self { node, wakeup, number: node.raft.status().term, leader, observers: BTreeMap::new() }
+        Self {
+            node,
+            wakeup,
+            number: node.raft.status().term,
+            office: Office::open(node, Rc::clone(&leader)),
+            leader,
+            observers: BTreeMap::new(),
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -97,6 +109,16 @@ impl Term {
         fiber::spawn("pico_rounds", rounds).map(drop)
     }
 
+    fn start_surveys(&self) -> Result<()> {
+        let (node, number, office) = (self.node, self.number, Rc::clone(&self.office));
+        let surveys = move || {
+            while !is_over(node, number) && !fiber::is_cancelled() {
+                fiber::sleep(if office.survey() { SURVEY_S } else { SURVEY_SOON_S });
+            }
+        };
+        fiber::spawn("pico_surveys", surveys).map(drop)
+    }
+
     fn govern(mut self) {
         log::info!("governor: leads in term {}", self.number);
         failpoint::reach("governor.in_office");
@@ -106,6 +128,9 @@ impl Term {
         }
         if let Err(error) = self.start_rounds() {
             log::error!("governor: no leases can be granted: {error}");
+        }
+        if let Err(error) = self.start_surveys() {
+            log::error!("governor: nothing can be balanced: {error}");
         }
         while !self.is_over() && !fiber::is_cancelled() {
             self.watch_instances();
@@ -180,13 +205,12 @@ impl Term {
         let status = self.node.raft.status();
         let now_s = clock::now_s();
         self.tell_who_is_behind(&state, status.commit, now_s);
-        let raft = Raft {
-            leader: self.node.me.raft_id,
-            voters: status.membership.voters.iter().copied().collect(),
-            learners: status.membership.learners.iter().copied().collect(),
-            is_joint: status.membership.is_joint(),
-        };
-        governor::plan(&self.leader.borrow_mut().look(&state, raft, clock::since_boot_ns()))
+        let view = self.leader.borrow_mut().look(&state, raft_of(self.node), clock::since_boot_ns());
+        let action = self.leader.borrow_mut().plan(&view);
+        if action.is_none() {
+            self.office.publish(&view);
+        }
+        action
     }
 
     /// Carries a step out on a fiber of its own, so that a slow one does not hold up others.
@@ -211,6 +235,16 @@ impl Term {
             log::warn!("governor: no fiber for a step: {error}");
             failed(&failed_key, false);
         }
+    }
+}
+
+fn raft_of(node: &Node) -> Raft {
+    let status = node.raft.status();
+    Raft {
+        leader: node.me.raft_id,
+        voters: status.membership.voters.iter().copied().collect(),
+        learners: status.membership.learners.iter().copied().collect(),
+        is_joint: status.membership.is_joint(),
     }
 }
 

@@ -157,7 +157,8 @@ impl Observer {
         }
         let full = progress.as_ref().is_some_and(|progress| progress.full);
         let reads = progress.as_ref().and_then(|progress| progress.build.as_ref()).map(|build| build.reads);
-        let observed = Observed { full, reads: reads.unwrap_or_default(), ..report.clone().into() };
+        let memory_bytes = progress.as_ref().and_then(|progress| progress.memory_bytes);
+        let observed = Observed { full, memory_bytes, reads: reads.unwrap_or_default(), ..report.clone().into() };
         self.report.replace(Some(report));
         if let Some(progress) = progress {
             self.follows(node, progress);

@@ -7,6 +7,7 @@ use crate::host::setup;
 use crate::host::{Call, Deadline, clock};
 use crate::node::progress;
 use crate::node::{self, Node};
+use crate::outlook;
 use crate::replication::acks;
 use crate::replication::history;
 use crate::replication::lease;
@@ -143,15 +144,16 @@ pub fn report(node: &Node) -> Result<Report> {
 }
 
 /// The arguments of the RPC: the last report that the leader has, the stamp that it sends back for a lease of
-/// `lease_ms`, and which instances are behind. Here as in the answer older instances read no further than the stamp and
+/// `lease_ms`, which instances are behind, and the bulletin. Here as in the answer older instances read no further than the stamp and
 /// the lease.
 pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8> {
     let mut args = Vec::with_capacity(known.len() + behind.len() + 32);
-    write_array_len(&mut args, 4);
+    write_array_len(&mut args, 5);
     write_bin(&mut args, known);
     write_uint(&mut args, stamp_ns);
     write_uint(&mut args, lease_ms);
     write_bin(&mut args, behind);
+    write_bin(&mut args, &outlook::tell());
     args
 }
 
@@ -176,6 +178,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     }
     if count > 3 {
         progress::told(decode(reader.bin()?)?);
+    }
+    if count > 4 {
+        outlook::hear(reader.bin()?);
     }
     watch_leader(node);
     let mut bytes = encode(&report(node)?)?;

@@ -275,9 +275,3 @@ pub fn doze(seconds: f64) {
 pub fn sleep_zero() {
     sleep(0.0);
 }
-
-/// Lets the fibers run that are ready in this loop turn, without looking at sockets.
-pub fn yield_turn() {
-    // SAFETY: as above.
-    unsafe { own::fiber_reschedule() };
-}

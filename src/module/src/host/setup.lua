@@ -409,6 +409,13 @@ function setup.memory()
     return {quota = info.quota_size, items = info.items_size, items_used = info.items_used, used = info.arena_used}
 end
 
+--- The bytes of all tuples in these spaces.
+function setup.tuple_bytes(space_ids)
+    local bytes = 0
+    for _, id in ipairs(space_ids) do bytes = bytes + box.space[id]:bsize() end
+    return bytes
+end
+
 --- Free places of tuples, as pairs of their size and how many bytes of them there are.
 function setup.places()
     local places = {}

@@ -227,8 +227,12 @@ fn make_private(path: &Path) -> std::io::Result<()> {
 
 /// Replaces the note about which master the instance in this folder follows, whole or not at all.
 pub fn keep_followed(path: &Path, followed: &Followed) -> Result<()> {
-    let bytes = followed.to_bytes()?;
-    let (name, temporary) = (path.join(followed::FILE_NAME), path.join(format!("{}.new", followed::FILE_NAME)));
+    keep_note(path, followed::FILE_NAME, &followed.to_bytes()?)
+}
+
+/// Replaces a small file in a data folder, without waiting for the disk.
+pub fn keep_note(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
+    let (name, temporary) = (path.join(name), path.join(format!("{name}.new")));
     let kept = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &name));
     kept.map_err(|e| Error::new(Code::Storage, format!("{} can not be written: {e}", name.display())))
 }

@@ -71,6 +71,11 @@ impl Memory {
     }
 }
 
+/// The bytes of `memtx_memory` that tuples and indexes use.
+pub fn used() -> Result<u64> {
+    Memory::ask().map(|memory| memory.used as u64)
+}
+
 /// The pieces that the given number of bytes are in, one at least.
 fn pieces(bytes: i64) -> i64 {
     (bytes + PIECE_BYTES - 1).div_euclid(PIECE_BYTES).max(1) * PIECE_BYTES
@@ -127,7 +132,7 @@ pub fn admit(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
         return Ok(());
     }
     let left = Memory::ask()?.left();
-    // Asked again in good time: what replication and moves write is not counted here.
+    // Asked again in good time: what replication writes is not counted here.
     LEFT.set((left / 2).min(ASKED_AFTER_BYTES));
     if left > slab(wanted) {
         return Ok(());

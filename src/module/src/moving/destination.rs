@@ -1,13 +1,14 @@
 //! The side that receives buckets: one fiber a move, which wipes, pulls, stores, has the move finished, and opens.
 
-use super::{PULL_DOOR, RELEASE_DOOR, my_tenure, rows, troubles, view};
+use super::troubles::{self, Subject};
+use super::{PULL_DOOR, RELEASE_DOOR, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
 use crate::node::Node;
 use crate::storage;
 use boot::Address;
 use catalog::{Entry, Move, Op, State};
-use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
+use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
 use sharding::moves::{Destination, DestinationCommand, MovePhase, Pull, Pulled, Tenure};
 use wire::message::{decode, encode};
@@ -71,7 +72,11 @@ impl Worker {
             }
             if command.is_none() {
                 // Nothing came of it, or the catalog has to go on: whichever is first.
-                let _ = self.node.catalog.changed.wait(Deadline::after_ms(PAUSE_MS));
+                self.node.catalog.changed.wait(if machine.writes() {
+                    Deadline::NEVER
+                } else {
+                    Deadline::after_ms(PAUSE_MS)
+                });
                 command = machine.again();
             }
         }
@@ -80,7 +85,7 @@ impl Worker {
     fn carry_out(&self, machine: &mut Destination, command: DestinationCommand) -> Result<Option<DestinationCommand>> {
         match command {
             DestinationCommand::Wipe => {
-                rows::delete(self.record.buckets)?;
+                delete_rows(self.node, &self.record, &self.me)?;
                 failpoint::reach("move.wiped");
                 Ok(machine.wiped())
             }
@@ -106,7 +111,7 @@ impl Worker {
     /// The source sends whole buckets, and one is too large. Each attempt brings it all the same, so there are few.
     fn wait_in_trouble(&self, error: Error) {
         let hint = format!("run this version of the module on the instances of {} too", self.record.from);
-        troubles::note(self.record.id, &error.with_hint(hint));
+        troubles::note(Subject::Move(self.record.id), &error.with_hint(hint));
         let is_over = |state: &State| {
             let record = state.placement.moves.get(&self.record.id);
             record.is_none_or(|record| record.phase != MovePhase::Copying).then_some(())
@@ -129,7 +134,7 @@ impl Worker {
                 let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
                 return Ok(machine.interrupted(number));
             }
-            troubles::clear(self.record.id);
+            troubles::clear(Subject::Move(self.record.id));
             failpoint::reach("move.stored");
         }
         Ok(next)
@@ -138,7 +143,7 @@ impl Worker {
     /// Stores a slice: the part that is here, and those behind it.
     fn store_parts(&self, pull: &Pull, mut part: Part) -> Result<()> {
         for number in 1.. {
-            self.patiently(|| rows::store(&part.payload))?;
+            self.patiently(|| intake::store(&part.payload))?;
             failpoint::reach("move.part_stored");
             if !part.has_more {
                 break;
@@ -171,20 +176,24 @@ impl Worker {
             if !goes_on || is_final || fiber::is_cancelled() {
                 return Err(error);
             }
-            log::debug!("move {}: a part of a slice is not stored yet: {error}", self.record.id);
+            troubles::note(Subject::Move(self.record.id), &error);
             let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
         }
     }
 
-    /// Asks for a part of a slice. Instances of older versions return all of it.
+    /// Asks for a part of a slice. Only some older builds make more than one.
     fn ask(&self, pull: &Pull, part: u64) -> Result<Part> {
         let mut args = Vec::new();
         let takes_parts = protocol::own() >= protocol::PARTS;
-        write_array_len(&mut args, if takes_parts { 3 } else { 2 });
+        let takes_rows = takes_parts && self.node.state().has_tiers();
+        write_array_len(&mut args, 2 + usize::from(takes_parts) + usize::from(takes_rows));
         write_uint(&mut args, self.record.id);
         write_bin(&mut args, &encode(pull)?);
         if takes_parts {
             write_uint(&mut args, part);
+        }
+        if takes_rows {
+            write_bool(&mut args, true);
         }
         let answer = self.call(PULL_DOOR, &args)?;
         let mut reader = Reader::new(&answer);

@@ -1,19 +1,24 @@
 //! Moves of buckets carried out: the two state machines of the crate `sharding` over this instance's storage and
 //! connections.
 //!
-//! The unit is the bucket: a bucket that was written to while it was copied is sent again as a whole. Each side runs on
-//! the master of its replicaset, and starts over there after a restart or a change of master.
+//! Each side runs on the master of its replicaset, and starts over there after a restart or a change of master.
+//! `relocation` takes rows to other tiers, and `meter` keeps the sizes that moves are planned by.
 
+mod copy;
 mod destination;
-mod rows;
-mod slice;
+mod intake;
+pub mod meter;
+mod payload;
+pub mod relocation;
 mod source;
+mod sweep;
+mod throttle;
 pub mod troubles;
 
 use crate::host::{Call, fiber};
 use crate::node::{self, Node};
 use catalog::{Move, MoveId, State};
-use model::Result;
+use model::{Code, Error, Result};
 use sharding::moves::{MoveView, Tenure};
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -46,15 +51,32 @@ fn my_tenure(node: &Node, state: &State) -> Option<Tenure> {
     (tenure.instance == node.me.name && tenure.incarnation == node.facts.incarnation.get()).then_some(tenure)
 }
 
+/// Errors: `Conflict` when what was begun in this tenure must not go on.
+fn check_tenure(node: &Node, tenure: &Tenure) -> Result<()> {
+    let lasts = my_tenure(node, &node.state()).as_ref() == Some(tenure) && !fiber::is_cancelled();
+    if lasts { Ok(()) } else { Err(Error::new(Code::Conflict, format!("{tenure} is not the master any more"))) }
+}
+
+/// Deletes all rows of a move's buckets here, while the move and the tenure last.
+fn delete_rows(node: &Node, record: &Move, tenure: &Tenure) -> Result<()> {
+    let is_wanted = || match node.state().placement.moves.contains_key(&record.id) {
+        true => check_tenure(node, tenure),
+        false => Err(Error::new(Code::Conflict, "the move is over")),
+    };
+    sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
+}
+
 /// The catalog changed. Called on Raft's fiber; does not wait.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
     troubles::forget(state);
+    meter::on_change(state);
     let Some(me) = my_tenure(node, state) else {
         source::forget_all();
         return;
     };
     let Some(replicaset) = state.topology.instances.get(&node.me.name).map(|record| &record.replicaset) else { return };
     source::on_change(node, state, &me, replicaset);
+    relocation::on_change(node, state, &me, replicaset);
     for m in state.placement.moves.values().filter(|m| m.to == *replicaset) {
         let name = (m.id, me.clone());
         if !ARRIVING.with_borrow_mut(|arriving| arriving.insert(name.clone())) {
@@ -76,7 +98,7 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
     }
 }
 
-/// `picodata.peer.move_pull(id, pull, part)`: the next slice, or a part of it.
+/// `picodata.peer.move_pull(id, pull, ...)`: the next slice.
 pub fn serve_pull(call: &mut Call<'_>) -> Result<()> {
     source::serve_pull(node::get()?, call)
 }

@@ -1,33 +1,51 @@
-//! What keeps moves from going on, for the log and `picodata.status()`.
+//! What keeps rows from moving, for the log and `picodata.status()`.
 
 use catalog::{MoveId, State};
 use model::Error;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-thread_local! {
-    static TROUBLES: RefCell<BTreeMap<MoveId, String>> = RefCell::default();
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Move(MoveId),
+    Relocation,
 }
 
-/// Notes that a move can not go on before an operator does something.
-pub fn note(id: MoveId, error: &Error) {
+thread_local! {
+    static TROUBLES: RefCell<BTreeMap<Subject, String>> = RefCell::default();
+}
+
+/// Notes that something does not go on.
+pub fn note(subject: Subject, error: &Error) {
     let text = error.to_string();
-    if TROUBLES.with_borrow_mut(|troubles| troubles.insert(id, text.clone())).as_ref() != Some(&text) {
-        log::warn!("move {id} does not go on: {text}");
+    if TROUBLES.with_borrow_mut(|troubles| troubles.insert(subject, text.clone())).as_ref() != Some(&text) {
+        match subject {
+            Subject::Move(id) => log::warn!("move {id} does not go on: {text}"),
+            Subject::Relocation => log::warn!("the relocation does not go on: {text}"),
+        }
     }
 }
 
-/// Notes that a move goes on.
-pub fn clear(id: MoveId) {
-    TROUBLES.with_borrow_mut(|troubles| troubles.remove(&id));
+/// Notes that it goes on.
+pub fn clear(subject: Subject) {
+    TROUBLES.with_borrow_mut(|troubles| troubles.remove(&subject));
 }
 
-/// Forgets moves that are over.
+/// Forgets what is over.
 pub fn forget(state: &State) {
-    TROUBLES.with_borrow_mut(|troubles| troubles.retain(|id, _| state.placement.moves.contains_key(id)));
+    TROUBLES.with_borrow_mut(|troubles| {
+        troubles.retain(|subject, _| match subject {
+            Subject::Move(id) => state.placement.moves.contains_key(id),
+            Subject::Relocation => state.placement.relocation.is_some(),
+        });
+    });
 }
 
 /// What keeps a move from going on, as far as it is known here: the masters of both sides know.
 pub fn of(id: MoveId) -> Option<String> {
-    TROUBLES.with_borrow(|troubles| troubles.get(&id).cloned())
+    TROUBLES.with_borrow(|troubles| troubles.get(&Subject::Move(id)).cloned())
+}
+
+pub fn any() -> Option<String> {
+    TROUBLES.with_borrow(|troubles| troubles.values().next().cloned())
 }

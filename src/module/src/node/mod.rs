@@ -162,12 +162,17 @@ impl Node {
 
     /// Calls an RPC of an instance, which may be this one. Errors: `NoSuchInstance`, and its own.
     pub fn ask(&self, name: &InstanceName, door: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
+        self.request(name, door, args, deadline).map(drop)
+    }
+
+    /// The same, with its answer.
+    pub fn request(&self, name: &InstanceName, door: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
             let door = door::find(door).ok_or_else(|| door::not_open(door))?;
-            return door.run(args).map(drop);
+            return door.run(args);
         }
         let address: Address = self.state().topology.instance(name)?.address.parse()?;
-        self.call(&address, door, args, deadline).map(drop).map_err(CallError::for_read)
+        self.call(&address, door, args, deadline).map_err(CallError::for_read)
     }
 
     /// Waits until this instance has applied everything that was committed before the call.

@@ -33,6 +33,9 @@ pub struct Progress {
     pub build: Option<Build>,
     #[serde(default)]
     pub schema: Option<Inspection>,
+    /// Its `memtx_memory`.
+    #[serde(default)]
+    pub memory_bytes: Option<u64>,
 }
 
 /// What runs on an instance.
@@ -111,6 +114,7 @@ pub fn progress(node: &Node) -> Progress {
         applied: node.raft.applied(),
         error: error(node),
         full: full::is_full(),
+        memory_bytes: Some(node.config.memtx_memory_bytes),
         build: Some(Build::own()),
         schema: node.facts.inspection.borrow().clone(),
     }

@@ -21,6 +21,7 @@ use model::{
 };
 use sql::cluster::{Cluster, Frames, Moment, Operation, QueryKey, RowChange, Scan, ScanRequest, Schema, move_row};
 use sql::front::routine::Given;
+use sql::front::statement::PlacementStatement;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -84,7 +85,7 @@ impl ModuleCluster {
     }
 
     /// Runs what proposes a change for the statement, on the tx thread.
-    async fn propose(&self, change: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
+    async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
         bridge::on_tx_fiber(move || audit::for_client(client, || propose::guarded(guard, change))).await
     }
@@ -176,6 +177,11 @@ impl Cluster for ModuleCluster {
         let by = self.role();
         let change = move || access::change::change(change, by, Deadline::at(deadline));
         self.propose(change).await
+    }
+
+    async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>> {
+        let by = self.role();
+        self.propose(move || super::placement::change(&statement, by, Deadline::at(deadline))).await
     }
 
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {

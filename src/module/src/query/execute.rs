@@ -62,6 +62,8 @@ fn reply(answer: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(answer);
     let fields = reader.map_len()?;
     let mut out = Vec::with_capacity(answer.len());
+    // IPROTO has no place for warnings.
+    let fields = fields - model::options::entries(answer)?.iter().filter(|(name, _)| *name == "warnings").count();
     let is_change = fields == 1;
     write_map_len(&mut out, fields);
     for _ in 0..fields {

@@ -121,7 +121,7 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let arguments = reader.raw()?;
     let run = || session::acting_as(role, || programs::run(&routine, arguments)).map_err(|raised| begun(raised.error));
     match bucket {
-        Some(bucket) => storage::get()?.run_function(bucket, true, run),
+        Some(bucket) => storage::get()?.run_function((bucket, schema.state.placement.switched), true, run),
         None => run(),
     }
 }

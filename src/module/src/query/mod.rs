@@ -13,6 +13,7 @@ pub mod fragments;
 pub mod handlers;
 pub mod lua;
 pub mod moments;
+mod placement;
 mod point;
 mod queries_table;
 pub mod running;

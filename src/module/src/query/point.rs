@@ -156,8 +156,7 @@ fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &Bound
     if failures.is_empty() {
         return Ok(bound.len() as u64);
     }
-    let tier = route.tier.as_ref();
-    let owner = |at: usize| tier.and_then(|tier| tier.target(bound.item(at).1)).map(|target| &target.replicaset);
+    let owner = |at: usize| route.target(bound.item(at).1).map(|target| &target.replicaset);
     let mut report = Report::default();
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
         owner(at).into_iter().for_each(|replicaset| report.done(replicaset, 1));

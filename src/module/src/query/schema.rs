@@ -151,6 +151,12 @@ impl Schema for CatalogSchema {
         map.ranges().iter().map(owned).collect()
     }
 
+    fn owners(&self, table: &Table) -> Vec<OwnedRange> {
+        // Tasks lie with their keys, in any tier.
+        let tiers = if table.is_internal() { self.state.placement.maps.keys().collect() } else { table.tiers() };
+        tiers.into_iter().flat_map(|tier| self.placement(tier)).collect()
+    }
+
     fn local_replicaset(&self) -> Option<ReplicasetName> {
         self.state.topology.instances.get(&self.me).map(|instance| instance.replicaset.clone())
     }

@@ -176,7 +176,7 @@ pub fn on_change(node: &'static Node, state: &State) {
         master: replicaset.master.as_ref(),
         master_term: replicaset.master_term,
         in_sync: &replicaset.in_sync,
-        min_in_sync: state.settings.count(Setting::MinInSync),
+        min_in_sync: state.min_in_sync(replicaset),
         shared: shared(numbers.of(&node.me.uuid), replicaset),
     };
     let holds = |name: &InstanceName, version| {

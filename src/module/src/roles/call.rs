@@ -36,6 +36,8 @@ enum Site {
     Master {
         bucket: BucketId,
         is_write: bool,
+        #[serde(default)]
+        switched: u64,
     },
 }
 
@@ -54,8 +56,12 @@ fn answer(request: &[u8]) -> Result<Vec<u8>> {
     let loaded = await_function(name, site == Site::Holder)?;
     let run = || loaded.call(name, args, deadline);
     match site {
-        Site::Master { bucket, is_write: false } => storage::get()?.run_function(bucket, false, run),
-        Site::Master { bucket, .. } => storage::get()?.run_function(bucket, true, || run().map_err(begun)),
+        Site::Master { bucket, is_write: false, switched } => {
+            storage::get()?.run_function((bucket, switched), false, run)
+        }
+        Site::Master { bucket, switched, .. } => {
+            storage::get()?.run_function((bucket, switched), true, || run().map_err(begun))
+        }
         Site::Named | Site::Holder => run().map_err(begun),
     }
 }
@@ -110,10 +116,12 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
         }
         admitted => admitted?,
     }
-    let request =
-        request(at.function, at.arguments, Site::Master { bucket: at.place.1, is_write: at.is_write }, at.deadline)?;
+    let request = |key: &[u8], switched| {
+        let site = Site::Master { bucket: ::crud::row::bucket_of_stored(key)?, is_write: at.is_write, switched };
+        request(at.function, at.arguments, site, at.deadline)
+    };
     let function = Remote { door: DOOR, here: answer, is_write: at.is_write };
-    call.reply(&router::get()?.run_at_owner(at.place, &function, &request, at.deadline)?)
+    call.reply(&router::get()?.run_at_key((at.table, &at.stored_key), &function, request, at.deadline)?)
 }
 
 /// `picodata.role.call(name[, args[, {on=, timeout=}]])`

@@ -163,9 +163,10 @@ fn effect_of(text: &str) -> Result<Effect> {
         Statement::Update(_) | Statement::Delete(_) => Ok(Effect::Rows),
         Statement::Access(_) => Ok(Effect::Rights),
         Statement::Query(_) => Ok(Effect::Nothing),
-        _ => {
-            Err(Error::new(Code::Unsupported, "a migration takes no CALL, DO, CREATE TABLE AS, transactions or tasks")
-                .with_hint("write changes of the schema, of rights and of rows as plain statements"))
-        }
+        _ => Err(Error::new(
+            Code::Unsupported,
+            "a migration takes no CALL, DO, CREATE TABLE AS, transactions, tasks or changes of tiers",
+        )
+        .with_hint("write changes of the schema, of rights and of rows as plain statements")),
     }
 }

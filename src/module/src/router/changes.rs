@@ -42,7 +42,7 @@ impl Router {
     /// is another by now and nothing was changed; `DuplicateKey`; `Unknown`. After a failure on one replicaset the
     /// message says what was done where, and a code that invites to try again becomes `Unknown` when rows were changed.
     pub fn write_changes(&'static self, table: &Table, changes: Vec<RowChange>, deadline: Deadline) -> Result<u64> {
-        let route = self.route_of(table)?;
+        let mut route = self.route_of(table)?;
         let encoded = encode_all(&route, &changes)?;
         let is_whole = |change: &RowChange| {
             matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
@@ -60,6 +60,11 @@ impl Router {
         let result = self.patiently(deadline, true, || {
             let present = self.snapshot().table_by_id(table.id).cloned().map_err(Failure::NotSent)?;
             present.layout.for_request(table.version, || are_whole).map_err(Failure::NotSent)?;
+            if present.has_switched_since(&route.layout.table) {
+                let rebucketed = left.iter().map(|(_, change)| present.writer().rebucket_change(change));
+                left = rebucketed.collect::<Result<_>>().map_err(Failure::NotSent)?;
+                route = present;
+            }
             let mut last = None;
             for outcome in self.send_changes(&route.layout, std::mem::take(&mut left), deadline)? {
                 match outcome.result {
@@ -69,7 +74,9 @@ impl Router {
                             left.extend(outcome.changes);
                             last = Some(failure);
                         }
-                        Next::Fail(error) => report.failed(&outcome.target.replicaset, error),
+                        Next::Fail(error) => {
+                            report.failed(&outcome.target.replicaset, explained(&route, &outcome.changes, error))
+                        }
                     },
                 }
             }
@@ -81,7 +88,7 @@ impl Router {
         });
         // A change that is left was not made.
         report.not_tried(left.len());
-        report.into_result(result.err())
+        report.into_result(result.err().map(|error| explained(&route, &left, error)))
     }
 
     /// Applies changes to a sharded table bucket by bucket, each with a receipt of this number, and leaves out the buckets
@@ -98,6 +105,12 @@ impl Router {
         if table.engine == Engine::Vinyl {
             let message = format!("table \"{}\" is on vinyl: a migration can not change its rows", table.name);
             return Err(Error::new(Code::Unsupported, message).with_hint("run the statement by itself"));
+        }
+        if table.is_relocating() {
+            return Err(Error::new(
+                Code::InUse,
+                format!("rows of table \"{}\" are moving to another tier", table.name),
+            ));
         }
         self.make_task_table(deadline)?;
         let mut by_bucket: HashMap<BucketId, Vec<Encoded>> = HashMap::new();
@@ -129,6 +142,10 @@ impl Router {
         };
         side_by_side::run("pico_write", TARGETS_MAX, parts.into_values().map(task).collect()).map_err(Failure::NoAnswer)
     }
+}
+
+fn explained(route: &TableRoute, changes: &[Encoded], error: Error) -> Error {
+    route.explain(changes.first().map_or(0, |(bucket, _)| *bucket), error)
 }
 
 /// Sends one replicaset its changes; returns how many rows changed.

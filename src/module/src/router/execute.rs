@@ -51,15 +51,24 @@ impl Router {
     /// Errors: what the storage refuses for good; `Timeout` when time ran out with nothing done; `Unknown` when a write
     /// was sent and not answered.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
-        let mut known = request.route.tier.as_ref().and_then(|tier| tier.target(request.bucket)).map(Rc::clone);
-        self.patiently(request.deadline, request.is_write, || match known.take() {
-            Some(target) => self.attempt(request, &target),
-            None => {
-                self.snapshot().check_request(&request.route.layout.table).map_err(Failure::NotSent)?;
-                let target = self.target(request.route.layout.table.id, request.bucket).map_err(Failure::NotSent)?;
-                self.attempt(request, &target)
-            }
-        })
+        let mut known = request.route.target(request.bucket);
+        let reply = self.patiently(request.deadline, request.is_write, || match known.take() {
+            Some(target) => self.attempt(request, target),
+            None => self.attempt_anew(request).map_err(Failure::NotSent)?,
+        });
+        reply.map_err(|error| request.route.explain(request.bucket, error))
+    }
+
+    /// An attempt by the present catalog. Errors: why there can be none.
+    fn attempt_anew(&self, request: &Request<'_>) -> Result<Result<Reply, Failure>> {
+        let (snapshot, then) = (self.snapshot(), &request.route.layout.table);
+        snapshot.check_request(then)?;
+        let route = snapshot.table_by_id(then.id)?;
+        if !route.has_switched_since(then) {
+            return Ok(self.attempt(request, &*snapshot.target(request.bucket)?));
+        }
+        let (bucket, operation) = route.writer().rebucket_operation(request.operation)?;
+        Ok(self.attempt(&Request { operation: &operation, ..*request }, &*snapshot.target(bucket)?))
     }
 
     /// Repeats an attempt for as long as its failures are of the kind that passes.
@@ -84,7 +93,9 @@ impl Router {
                     if !self.wait_for_change(version, pause_ms, deadline) {
                         return Err(retry::out_of_time(&last));
                     }
-                    pause_ms = (pause_ms * 2).min(PAUSE_MAX_MS);
+                    // A bucket opens after some milliseconds, and nothing tells routers of it.
+                    pause_ms =
+                        if last.code == Code::BucketLocked { pause_ms + 1 } else { pause_ms * 2 }.min(PAUSE_MAX_MS);
                 }
             }
         }
@@ -102,12 +113,10 @@ impl Router {
 
     /// The replicaset that owns a bucket of a table now.
     ///
-    /// Errors: `SchemaChanged` when the table is gone, `WrongBucket` when the map does not have the bucket.
+    /// Errors: `SchemaChanged` when the table is gone.
     pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<Target>> {
         let snapshot = self.snapshot();
-        let tier = snapshot.table_by_id(table)?.tier.as_ref();
-        let target = tier.and_then(|tier| tier.target(bucket)).map(Rc::clone);
-        target.ok_or_else(|| Error::new(Code::Internal, format!("bucket {bucket} is not one of the table's tier")))
+        snapshot.table_by_id(table).and_then(|_| snapshot.target(bucket))
     }
 }
 
@@ -159,12 +168,36 @@ impl Router {
         deadline: Deadline,
     ) -> Result<Vec<u8>> {
         self.patiently(deadline, function.is_write, || {
-            let target = self.target(table, bucket).map_err(Failure::NotSent)?;
-            match &target.master {
-                None => Err(no_master(&target)),
-                Some(Master::Here) => (function.here)(args).map_err(|error| Failure::Refused(error, 0)),
-                Some(Master::At(peer)) => peer::call(peer, function.door, args, deadline),
-            }
+            function.run(&*self.target(table, bucket).map_err(Failure::NotSent)?, args, deadline)
         })
+    }
+
+    /// The same where a stored key lives. `args` makes the arguments of the key as it is then, and of `Placement::switched`.
+    pub fn run_at_key(
+        &self,
+        (table, key): (TableId, &[u8]),
+        function: &Remote,
+        args: impl Fn(&[u8], u64) -> Result<Vec<u8>>,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        let address = || {
+            let (snapshot, mut present) = (self.snapshot(), Vec::with_capacity(key.len() + 4));
+            let bucket =
+                snapshot.table_by_id(table)?.writer().rebucket(wire::Verb::Get, Reader::new(key), &mut present)?;
+            Ok((snapshot.target(bucket)?, args(&present, snapshot.switched)?))
+        };
+        self.patiently(deadline, function.is_write, || {
+            address().map_err(Failure::NotSent).and_then(|(target, args)| function.run(&target, &args, deadline))
+        })
+    }
+}
+
+impl Remote {
+    fn run(&self, target: &Target, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+        match &target.master {
+            None => Err(no_master(target)),
+            Some(Master::Here) => (self.here)(args).map_err(|error| Failure::Refused(error, 0)),
+            Some(Master::At(peer)) => peer::call(peer, self.door, args, deadline),
+        }
     }
 }

@@ -12,6 +12,7 @@ pub mod rows;
 pub mod scatter;
 mod sizes;
 pub mod submission;
+mod task_homes;
 pub mod tasks;
 pub mod transaction;
 
@@ -22,7 +23,7 @@ use catalog::State;
 use crud::{Layout, RowWriter};
 use foldhash::{HashMap, HashMapExt};
 use model::error::nearest;
-use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, TierName};
+use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, TierBuckets, TierName};
 use sharding::BucketRange;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -44,7 +45,7 @@ pub enum Master {
 
 /// The buckets of a tier and who owns them.
 pub struct TierRoute {
-    pub bucket_count: u32,
+    pub buckets: TierBuckets,
     /// The owner of each bucket, counted from 0, by its position in `targets`.
     owners: Rc<[u16]>,
     pub targets: Vec<Rc<Target>>,
@@ -54,7 +55,7 @@ impl TierRoute {
     /// The owner of a bucket.
     #[inline]
     pub fn target(&self, bucket: BucketId) -> Option<&Rc<Target>> {
-        let owner = self.owners.get(bucket.checked_sub(1)? as usize)?;
+        let owner = self.owners.get(bucket.checked_sub(self.buckets.offset + 1)? as usize)?;
         self.targets.get(usize::from(*owner))
     }
 }
@@ -64,11 +65,39 @@ pub struct TableRoute {
     pub layout: Arc<Layout>,
     /// The tier's buckets; None for a global table.
     pub tier: Option<Rc<TierRoute>>,
+    /// That tier and those of its rules; for the table of tasks, all.
+    pub tiers: Vec<Rc<TierRoute>>,
 }
 
 impl TableRoute {
     pub fn writer(&self) -> RowWriter<'_> {
-        RowWriter::new(&self.layout, self.tier.as_ref().map_or(0, |tier| tier.bucket_count))
+        RowWriter::new(&self.layout, self.tier.as_ref().map_or(0, |tier| tier.buckets.count))
+    }
+
+    /// The owner of one of the table's buckets.
+    #[inline]
+    pub fn target(&self, bucket: BucketId) -> Option<&Rc<Target>> {
+        self.tiers.iter().find_map(|tier| tier.target(bucket))
+    }
+
+    /// Whether rows have changed their buckets since a version of the table.
+    pub fn has_switched_since(&self, then: &Table) -> bool {
+        then.version < self.layout.table.location.switched
+    }
+
+    /// Says which rules keep the rows of a bucket in a tier that does not take them.
+    pub fn explain(&self, bucket: BucketId, mut error: Error) -> Error {
+        let rules = self.layout.table.location.present.iter().flat_map(|tiering| &tiering.rules);
+        let rules: Vec<_> = rules.filter(|rule| rule.buckets.contains(bucket)).collect();
+        let is_about_tier = matches!(
+            error.code,
+            Code::Timeout | Code::Storage | Code::NoMaster | Code::Unreachable | Code::TooFewInSync | Code::Unknown
+        );
+        if let Some(rule) = rules.first().filter(|_| is_about_tier) {
+            let names: Vec<String> = rules.iter().map(|rule| format!("\"{}\"", rule.name)).collect();
+            error.message += &format!("; rule {} keeps the row in tier \"{}\"", names.join(" or "), rule.buckets.tier);
+        }
+        error
     }
 }
 
@@ -80,6 +109,8 @@ pub struct Snapshot {
     pub schema_version: u64,
     /// Whether a schema change is pending.
     pub is_changing: bool,
+    /// `Placement::switched`.
+    pub switched: u64,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
     by_id: HashMap<TableId, Rc<TableRoute>>,
     tasks: Option<Rc<TableRoute>>,
@@ -109,6 +140,12 @@ impl Snapshot {
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the table was dropped while a request used it"))
     }
 
+    /// The owner of a bucket of any tier. Errors: `SchemaChanged` when its tier is gone.
+    pub fn target(&self, bucket: BucketId) -> Result<Rc<Target>> {
+        let target = self.tiers.values().find_map(|tier| tier.target(bucket)).cloned();
+        target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} is of no tier")))
+    }
+
     /// Errors: `SchemaChanged` when a request that was made for this definition has to be made anew.
     fn check_request(&self, then: &Table) -> Result<()> {
         self.table_by_id(then.id)?.layout.table.check_request(then.version)
@@ -124,6 +161,7 @@ impl Snapshot {
             version: state.version,
             schema_version: state.schema.version,
             is_changing: state.schema.pending.is_some(),
+            switched: state.placement.switched,
             tiers,
             ..Snapshot::default()
         };
@@ -135,7 +173,10 @@ impl Snapshot {
                     None => continue,
                 },
             };
-            let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier });
+            let names =
+                if layout.table.is_internal() { state.placement.maps.keys().collect() } else { layout.table.tiers() };
+            let tiers = names.into_iter().filter_map(|name| snapshot.tiers.get(name).cloned()).collect();
+            let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers });
             if layout.table.is_internal() {
                 snapshot.tasks = Some(Rc::clone(&route));
             } else {
@@ -192,7 +233,7 @@ fn tier_route(
         _ => owners.into(),
     };
     let targets = targets.into_iter().map(Rc::new).collect();
-    Ok(Some(TierRoute { bucket_count: map.bucket_count(), owners, targets }))
+    Ok(Some(TierRoute { buckets: state.topology.tier(tier)?.buckets(), owners, targets }))
 }
 
 /// Adds a range behind the others, joined to the last one where they touch.

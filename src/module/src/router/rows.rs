@@ -50,7 +50,7 @@ impl Router {
     pub(super) fn route_of(&self, table: &Table) -> Result<Rc<TableRoute>> {
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(table.id)?;
-        if route.layout.table.version != table.version {
+        if !route.layout.table.is_same_as(table.version) {
             let message = format!("table \"{}\" was changed while the statement ran", table.name);
             return Err(Error::new(Code::SchemaChanged, message));
         }

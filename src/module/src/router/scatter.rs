@@ -12,7 +12,7 @@ use crud::scan::{Found, merge};
 use crud::wire::{self, Answer, Mode, Verb};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
-use model::{BucketId, Code, Error, Result, TableId};
+use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -37,6 +37,20 @@ impl Rows {
     pub fn new(layout: &Arc<Layout>, verb: Verb, mode: Mode) -> Rows {
         Rows { layout: Arc::clone(layout), bytes: Vec::new(), places: Vec::new(), verb, mode }
     }
+
+    /// The same rows in the buckets that they have now.
+    fn rebucketed(&self, route: &TableRoute) -> Result<Rows> {
+        let mut rows = Rows::new(&route.layout, self.verb, self.mode);
+        for (place, _) in &self.places {
+            let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[place.clone()]));
+            if self.verb == Verb::Upsert {
+                msgpack::write_array_len(&mut rows.bytes, row.array_len()?);
+            }
+            let bucket = route.writer().rebucket(self.verb, row, &mut rows.bytes)?;
+            rows.places.push((start..rows.bytes.len(), bucket));
+        }
+        Ok(rows)
+    }
 }
 
 /// A row that was not written, by its position in the request.
@@ -50,11 +64,11 @@ impl Router {
     /// Writes rows where their buckets live. Rows that met a moving bucket are sent again. Returns the rows that
     /// failed, in the order of the request.
     pub fn write_rows(&'static self, rows: impl Into<Rc<Rows>>, deadline: Deadline) -> Vec<RowFailure> {
-        let rows: Rc<Rows> = rows.into();
+        let mut rows: Rc<Rows> = rows.into();
         let mut left: Vec<usize> = (0..rows.places.len()).collect();
         let mut failures = Vec::new();
         let written = self.patiently(deadline, true, || {
-            let parts = self.parts(&rows, &left).map_err(Failure::NotSent)?;
+            let parts = self.parts(&mut rows, &left).map_err(Failure::NotSent)?;
             // What was sent may be done, also when this fiber was cancelled while it waited.
             let outcomes = self
                 .send_parts(&rows, parts, deadline)
@@ -67,20 +81,27 @@ impl Router {
         if let Err(error) = written {
             failures.extend(left.into_iter().map(|position| RowFailure { position, error: error.clone() }));
         }
+        if let Ok(route) = self.snapshot().table_by_id(rows.layout.table.id) {
+            failures
+                .iter_mut()
+                .for_each(|one| one.error = route.explain(rows.places[one.position].1, one.error.clone()));
+        }
         failures.sort_by_key(|failure| failure.position);
         failures
     }
 
     /// The rows that are left, by the replicaset that owns them now.
-    fn parts(&self, rows: &Rows, left: &[usize]) -> Result<Vec<Part>> {
+    fn parts(&self, rows: &mut Rc<Rows>, left: &[usize]) -> Result<Vec<Part>> {
         let mut parts: HashMap<*const Target, Part> = HashMap::new();
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(rows.layout.table.id)?;
         route.layout.for_request(rows.layout.table.version, || rows.verb != Verb::Upsert)?;
-        let tier = route.tier.clone();
+        if route.has_switched_since(&rows.layout.table) {
+            *rows = rows.rebucketed(route)?.into();
+        }
         for &position in left {
             let bucket = rows.places[position].1;
-            let target = tier.as_ref().and_then(|tier| tier.target(bucket));
+            let target = route.target(bucket);
             let target =
                 target.ok_or_else(|| Error::internal(format!("bucket {bucket} is not one of the table's tier")))?;
             parts.entry(Rc::as_ptr(target)).or_insert_with(|| (Rc::clone(target), Vec::new())).1.push(position);
@@ -118,11 +139,12 @@ impl Router {
             });
         }
         let order = selection.order(&route.layout)?;
-        let bucket = selection.single_bucket(&route.writer())?;
         let selection = Rc::new(selection);
         let answers: Vec<Found> = self.patiently(deadline, false, || {
             self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
-            let targets = self.targets(table, bucket).map_err(Failure::NotSent)?;
+            let present = self.snapshot().table_by_id(table).cloned().map_err(Failure::NotSent)?;
+            let targets = targets(&present, &selection).map_err(Failure::NotSent)?;
+            let route = if present.has_switched_since(&route.layout.table) { &present } else { route };
             let task = |(target, ranges): (Rc<Target>, Vec<BucketRange>)| -> Task<Result<Found, Failure>> {
                 let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
                 Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))
@@ -135,17 +157,18 @@ impl Router {
         let tuples = merge(&order, answers.into_iter().map(|found| found.tuples).collect(), selection.rows_max);
         Ok(Found { tuples, count })
     }
+}
 
-    /// The replicasets to ask for rows, and for which buckets: all owners, or the one of a bucket.
-    fn targets(&self, table: TableId, bucket: Option<BucketId>) -> Result<Vec<(Rc<Target>, Vec<BucketRange>)>> {
-        if let Some(bucket) = bucket {
-            return Ok(vec![(self.target(table, bucket)?, vec![BucketRange::new(bucket, bucket)])]);
-        }
-        let snapshot = self.snapshot();
-        let tier = snapshot.table_by_id(table)?.tier.as_ref();
-        let targets = tier.map(|tier| tier.targets.as_slice()).unwrap_or_default();
-        Ok(targets.iter().map(|target| (Rc::clone(target), target.ranges.clone())).collect())
+/// The replicasets to ask for rows, and for which buckets: the owner of a bucket, those of a tier, or all.
+fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<Target>, Vec<BucketRange>)>> {
+    if let Some(bucket) = selection.single_bucket(&route.writer())?
+        && let Some(target) = route.target(bucket)
+    {
+        return Ok(vec![(Rc::clone(target), vec![BucketRange::new(bucket, bucket)])]);
     }
+    let only = selection.single_tier(&route.layout);
+    let tiers = route.tiers.iter().filter(|tier| only.is_none_or(|only| *only == tier.buckets));
+    Ok(tiers.flat_map(|tier| &tier.targets).map(|target| (Rc::clone(target), target.ranges.clone())).collect())
 }
 
 /// Sends one replicaset its rows; returns those that it refused, with their positions in the request.

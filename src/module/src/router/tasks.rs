@@ -9,11 +9,10 @@ use crate::node::{self, schema_change};
 use crud::retry::Failure;
 use model::msgpack::write_array_len;
 use model::table::TASK_ROWS;
-use model::{BucketId, Code, Error, Result, RoleId, TableId};
+use model::{Code, Error, Result, RoleId};
 use serde_bytes::ByteBuf;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use tasks::Id;
 use tasks::request::Request;
 use wire::message::decode;
 
@@ -127,27 +126,22 @@ impl Router {
             return Ok(());
         }
         let node = node::get()?;
-        let table = tasks::table::definition(node.config.tier.as_str().into());
+        let founding =
+            node.state().topology.tiers.values().find(|tier| tier.is_founding()).map(|tier| tier.name.clone());
+        let table = tasks::table::definition(founding.unwrap_or_else(|| node.config.tier.as_str().into()));
         match schema_change::create_own(table, deadline) {
             Err(error) if error.code != Code::AlreadyExists => Err(error),
             _ => self.changed.wait_until(deadline, TASK_ROWS, || self.task_table().map(drop)),
         }
     }
 
-    /// The table and the bucket of a task. Errors: `NoSuchTask` when there never was one.
-    pub fn place_of_task(&self, id: Id) -> Result<(TableId, BucketId)> {
-        let route = self.task_table().ok_or_else(|| Error::new(Code::NoSuchTask, format!("there is no task {id}")))?;
-        Ok((route.layout.table.id, id.bucket(route.writer().bucket_count)))
-    }
-
     /// Has a request carried out where its bucket lives.
     ///
     /// Errors: the request's; `Timeout` when nothing was done; `Unknown` when that is not known.
     pub fn ask(&self, by: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
-        let (table, bucket) = self.place_of_task(request.id())?;
         let mut may_have_written = false;
         let result = self.patiently(deadline, !request.is_repeatable(), || {
-            let answer = send_to(&self.target(table, bucket).map_err(Failure::NotSent)?, by, request, deadline);
+            let answer = self.send_to_home(by, request, deadline);
             may_have_written |= matches!(answer, Err(Failure::NoAnswer(_))) && !matches!(request, Request::Get(_));
             answer
         });

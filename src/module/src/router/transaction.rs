@@ -42,6 +42,12 @@ impl Router {
         let mut only: Option<(Rc<Target>, &str)> = None;
         for op in operations {
             let route = self.route_of(&op.table)?;
+            if route.has_switched_since(&op.table) {
+                return Err(Error::new(
+                    Code::SchemaChanged,
+                    format!("rows of table \"{}\" have changed their tier", op.table.name),
+                ));
+            }
             if op.table.engine == Engine::Vinyl {
                 let message = format!("table \"{}\" is on vinyl, which has no part in transactions yet", op.table.name);
                 return Err(Error::new(Code::Unsupported, message));

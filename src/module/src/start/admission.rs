@@ -8,7 +8,7 @@ use crate::start::JOIN_DOOR;
 use crate::start::join::{JoinAnswer, JoinRequest};
 use boot::discovery::check_cluster;
 use boot::{Address, Answer, Hello};
-use catalog::{Newcomer, Op, State};
+use catalog::{Newcomer, Op, Setting, State};
 use model::msgpack::{Reader, write_array_len, write_bin};
 use model::{Code, Error, InstanceName, Result};
 use std::collections::BTreeSet;
@@ -75,8 +75,11 @@ fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Resul
         address: request.address.to_string(),
         failure_domain: request.failure_domain,
         lost_power: false,
+        labels: request.labels,
+        succeeds: request.succeeds.map(Into::into),
         reads: request.reads,
     };
+    await_verdict(node, &instance, deadline);
     let tier = request.tier.into();
     if let Some(forgets) = request.forgets {
         node.propose(Op::Renumber { instance, tier, forgets }, deadline)?;
@@ -91,6 +94,15 @@ fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Resul
     }
     failpoint::reach("join.placed");
     Ok(answer)
+}
+
+/// An instance that has just died counts as online until the governor has missed it.
+fn await_verdict(node: &Node, newcomer: &Newcomer, deadline: Deadline) {
+    let Some(old) = &newcomer.succeeds else { return };
+    let patience = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
+    let is_offline = |state: &State| state.topology.instances.get(old).is_none_or(|old| !old.is_online()).then_some(());
+    // If it stays online, the catalog refuses with the reason.
+    let _ = node.wait_for(deadline.min(patience), "the instance to be missed", is_offline);
 }
 
 /// What a member is told that is where it belongs, and has nothing to copy.

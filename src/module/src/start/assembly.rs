@@ -81,6 +81,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     logins::start(node)?;
     history::start(node)?;
     watch::start(node);
+    moving::meter::start(node)?;
     governor::start(node)?;
     tasks::start(node)?;
     Ok(node)

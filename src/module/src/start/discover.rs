@@ -133,7 +133,15 @@ pub fn join_deadline(config: &Config) -> Deadline {
 
 /// Whether another attempt can end otherwise.
 pub fn may_pass(error: &Error) -> bool {
-    !matches!(error.code, Code::ForeignCluster | Code::NameTaken | Code::Config | Code::AccessDenied | Code::Argument)
+    !matches!(
+        error.code,
+        Code::ForeignCluster
+            | Code::NameTaken
+            | Code::Config
+            | Code::AccessDenied
+            | Code::Argument
+            | Code::NoSuchInstance
+    )
 }
 
 struct Search {
@@ -251,6 +259,8 @@ fn ask_to_join(
         failure_domain: config.failure_domain.clone(),
         replaces,
         forgets,
+        labels: config.labels.clone(),
+        succeeds: config.replaces.clone().filter(|_| identity.stage == Stage::Joining),
         reads: format::reads(),
     })?;
     let mut last = Error::new(Code::Unreachable, "the cluster named no members");

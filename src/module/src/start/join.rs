@@ -24,6 +24,11 @@ pub struct JoinRequest {
     /// The newest format that this instance's build reads.
     #[serde(default)]
     pub reads: Format,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The dead instance whose place it takes.
+    #[serde(default)]
+    pub succeeds: Option<String>,
 }
 
 /// Where the new instance belongs.

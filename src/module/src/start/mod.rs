@@ -368,6 +368,8 @@ fn newcomer(config: &Config, instance_uuid: &str) -> Newcomer {
         address: config.advertise.to_string(),
         failure_domain: config.failure_domain.clone(),
         lost_power: false,
+        labels: config.labels.clone(),
+        succeeds: None,
         reads: format::reads(),
     }
 }

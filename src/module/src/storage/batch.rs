@@ -65,6 +65,7 @@ impl Storage {
     pub fn run(&'static self, operations: &[&[u8]]) -> Answers {
         self.look_at_lease();
         let tables = self.served();
+        let _begun = self.underway.transaction();
         let answers = Batch::new(BoxStore::default(), &*tables, &self.guard).run(operations);
         self.quiet.notify_all();
         answers
@@ -76,6 +77,7 @@ impl Storage {
     pub fn run_steps(&'static self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
         self.look_at_lease();
         let tables = self.served();
+        let _begun = self.underway.transaction();
         let result = Batch::new(BoxStore::default(), &*tables, &self.guard).run_steps(run);
         self.quiet.notify_all();
         result
@@ -85,7 +87,7 @@ impl Storage {
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
         self.look_at_lease();
         let tables = self.served();
-        let _begun = Rc::clone(&self.cohort.borrow());
+        let _begun = self.underway.transaction();
         let mut answer = Vec::new();
         Batch::new(BoxStore::default(), &*tables, &self.guard).run_alone(operation, &mut answer);
         self.quiet.notify_all();

@@ -10,11 +10,14 @@ pub mod global;
 pub mod moments;
 pub mod procedure;
 pub mod programs;
+pub mod relocating;
 pub mod scan;
 pub mod select;
 pub mod spaces;
 mod store;
+pub mod tracker;
 pub mod truncation;
+mod underway;
 pub mod undo;
 pub mod watching;
 
@@ -35,6 +38,7 @@ use std::sync::Arc;
 
 pub use store::{BoxStore, BoxWalk};
 use truncation::Truncations;
+use underway::{Barrier, Underway};
 
 /// The tables of one catalog version, ready for use.
 #[derive(Debug, Default)]
@@ -58,6 +62,11 @@ impl TableSet {
         let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         let layouts = operable.map(|table| match before.get(table.id) {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
+            _ if table.is_internal() && table.is_relocating() => {
+                let mut layout = Layout::new(table.arc());
+                layout.hides = Some(relocating::hides_task);
+                Arc::new(layout)
+            }
             Some(layout) => Arc::new(Layout::after(layout, table.arc())),
             None => Arc::new(Layout::new(table.arc())),
         });
@@ -86,7 +95,7 @@ impl TableSet {
 
 impl Tables for TableSet {
     fn layout(&self, id: TableId) -> Option<&Layout> {
-        self.get(id).map(Arc::as_ref)
+        self.get(id).map(Arc::as_ref).filter(|layout| relocating::check_open(layout).is_ok())
     }
 
     fn check_present(&self, then: &Layout) -> Result<()> {
@@ -94,7 +103,8 @@ impl Tables for TableSet {
     }
 
     fn why_not(&self, id: TableId) -> Error {
-        self.lost.get(&id).map_or_else(|| no_such_table(id), |name| lost(name))
+        let sealed = self.get(id).and_then(|layout| relocating::check_open(layout).err());
+        sealed.or_else(|| self.lost.get(&id).map(|name| lost(name))).unwrap_or_else(|| no_such_table(id))
     }
 }
 
@@ -116,8 +126,7 @@ pub struct Storage {
     unreadable: RefCell<BTreeSet<TableId>>,
     /// Tables whose spaces were found to be gone.
     lost: RefCell<BTreeSet<TableId>>,
-    /// Each operation that may yield holds a clone of this.
-    cohort: RefCell<Rc<()>>,
+    pub underway: Underway,
     /// Moves out of here whose buckets take no more writes.
     closed: RefCell<HashSet<MoveId>>,
     /// Finished moves to here whose source has said that it serves the buckets no more.
@@ -153,7 +162,7 @@ pub fn get() -> Result<&'static Storage> {
                 truncations: Truncations::default(),
                 unreadable: RefCell::default(),
                 lost: RefCell::default(),
-                cohort: RefCell::default(),
+                underway: Underway::default(),
                 closed: RefCell::default(),
                 released: RefCell::default(),
                 has_strays: Cell::new(false),
@@ -208,8 +217,19 @@ impl Storage {
     ///
     /// Errors: `Cancelled`.
     pub fn await_operations(&self) -> Result<()> {
-        let begun = self.cohort.take();
-        self.quiet.wait_until(Deadline::NEVER, "earlier writes", || (Rc::strong_count(&begun) == 1).then_some(()))
+        self.pass(&self.underway.barrier(|_| false), Deadline::NEVER)
+    }
+
+    fn pass(&self, barrier: &Barrier, deadline: Deadline) -> Result<()> {
+        self.quiet.wait_until(deadline, "writes and functions under way", || barrier.is_passed().then_some(()))
+    }
+
+    /// Waits for the end of all scans that have begun. Errors: `Cancelled`.
+    pub fn await_scans(&self) -> Result<()> {
+        let begun: Vec<_> = self.guard.borrow().scans().collect();
+        let are_over =
+            || self.guard.borrow().scans().next().is_none_or(|oldest| !begun.contains(&oldest)).then_some(());
+        self.quiet.wait_until(Deadline::NEVER, "earlier scans", are_over)
     }
 
     /// The version of a table and how often its rows have gone all at once: with another one, a reader may have lost
@@ -275,6 +295,7 @@ impl Storage {
     /// Takes over what the catalog says. `is_writable`: box takes writes here.
     pub fn install(&self, state: &State, me: &InstanceName, is_writable: bool) {
         let tables = Rc::new(TableSet::of(state, &self.tables.borrow()));
+        relocating::install(state);
         let due = self.truncations.due(state);
         let unreadable = self.unreadable.borrow();
         let stays_lost = |id: &TableId| {
@@ -292,12 +313,14 @@ impl Storage {
         let tables = self.tables();
         columns::install(state, |table| {
             let layout = tables.get(table).filter(|layout| is_master || !layout.is_sharded());
-            layout.filter(|_| !lost.contains(&table)).map(|layout| layout.table.version)
+            layout
+                .filter(|layout| !lost.contains(&table) && !layout.table.is_relocating())
+                .map(|layout| layout.table.version)
         });
         let Some(map) = state.placement.map(&instance.tier) else { return };
         let mut guard = self.guard.borrow_mut();
         guard.set_instance(me.as_str());
-        let begins = guard.set_version(state.version, map.bucket_count(), is_master);
+        let begins = guard.set_version(state.version, map.buckets(), is_master);
         for range in map.ranges() {
             let is_mine = range.replicaset == instance.replicaset;
             guard.set_state(range.buckets, if is_mine { BucketState::Active } else { BucketState::Foreign });

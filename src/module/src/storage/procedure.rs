@@ -10,7 +10,8 @@ use sharding::BucketRange;
 
 pub const DOOR: &str = "picodata.peer.procedure";
 
-/// Arguments: the stored key, whether it writes, the function's name, its arguments. Returns the function's first
+/// Arguments: the stored key, whether it writes, the function's name, its arguments, and `Placement::switched` unless
+/// that is 0. Returns the function's first
 /// result.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
@@ -21,12 +22,14 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 /// What `serve` returns, for a caller in this process.
 pub fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
-    if reader.array_len()? != 4 {
-        return Err(Error::new(Code::Argument, "picodata.peer.procedure takes four arguments"));
+    let count = reader.array_len()?;
+    if !(4..=5).contains(&count) {
+        return Err(Error::new(Code::Argument, "picodata.peer.procedure takes four or five arguments"));
     }
     let (key, is_write, name, arguments) = (reader.raw()?, reader.bool()?, reader.str()?, reader.raw()?);
     let run = || if is_write { run(name, arguments).map_err(begun) } else { run(name, arguments) };
-    super::get()?.run_function(bucket_of_stored(key)?, is_write, run)
+    let switched = if count > 4 { reader.uint()? } else { 0 };
+    super::get()?.run_function((bucket_of_stored(key)?, switched), is_write, run)
 }
 
 /// What a user's program that may write has raised. It may have written before, so nobody may run it again by himself.
@@ -44,23 +47,25 @@ impl Storage {
     /// Errors: `NoMaster`, `WrongBucket`, `BucketLocked`, `NotReady`, and those of `run`.
     pub fn run_function(
         &'static self,
-        bucket: BucketId,
+        (bucket, switched): (BucketId, u64),
         is_write: bool,
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
         self.look_at_lease();
+        super::relocating::check_call(switched)?;
         // Which tables a function uses is not known.
         if !self.serves_all() {
             return Err(Error::new(Code::NotReady, "a table of this instance is being emptied"));
         }
         if !is_write {
-            self.guard.borrow().check_read(bucket, false)?;
+            self.guard.borrow_mut().begin_read(bucket)?;
             let result = run()?;
             self.settle(&[BucketRange::new(bucket, bucket)])?;
             return Ok(result);
         }
         acks::check_in_sync()?;
         self.guard.borrow_mut().begin_write(bucket)?;
+        let _begun = self.underway.function(bucket);
         let function = acks::begin_function();
         let result = run();
         drop(function);
@@ -88,12 +93,15 @@ pub fn run(name: &str, args: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Writes the arguments of `serve`.
-pub fn write_args(key: &[u8], is_write: bool, name: &str, args: &[u8]) -> Vec<u8> {
+pub fn write_args(key: &[u8], is_write: bool, name: &str, args: &[u8], switched: u64) -> Vec<u8> {
     let mut out = Vec::new();
-    msgpack::write_array_len(&mut out, 4);
+    msgpack::write_array_len(&mut out, 4 + usize::from(switched > 0));
     out.extend_from_slice(key);
     msgpack::write_bool(&mut out, is_write);
     msgpack::write_str(&mut out, name);
     out.extend_from_slice(args);
+    if switched > 0 {
+        msgpack::write_uint(&mut out, switched);
+    }
     out
 }

@@ -45,7 +45,15 @@ impl ScanCursor {
         if self.reading.is_some() && !lease::holds() {
             return Err(Error::new(Code::NoMaster, "this master does not hear from the Raft leader any more"));
         }
-        self.storage.check_definition(&self.table)?;
+        if let Err(error) = self.storage.check_definition(&self.table) {
+            // The snapshot outlasts a relocation, which the columnar copy does not. Tasks are told apart by the present catalog.
+            let served = self.storage.served();
+            served
+                .get(self.table.id)
+                .filter(|now| now.table.is_same_as(self.table.version) && !now.table.is_internal())
+                .ok_or(error)?;
+            self.place = None;
+        }
         if let Some(counted) = self.counted.take() {
             return Ok((TupleBatch { counted, ..TupleBatch::default() }, false));
         }
@@ -75,6 +83,7 @@ impl Storage {
     pub fn open_scan(&'static self, request: &ScanRequest, moment: Rc<RefCell<Moment>>) -> Result<ScanCursor> {
         let id = request.table.id;
         let layout = self.check_definition(&request.table)?;
+        super::relocating::check_open(&layout)?;
         let mut buckets: Vec<BucketRange> =
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
@@ -90,7 +99,7 @@ impl Storage {
             layout: Arc::clone(&layout),
         };
         let scan = MomentScan::new(moment, slices, yields)?;
-        let goes_by_copy = scan.is_full() && counted.is_none();
+        let goes_by_copy = scan.is_full() && counted.is_none() && !layout.table.is_relocating();
         let place = if goes_by_copy { columns::begin(&layout, &buckets)? } else { None };
         Ok(ScanCursor {
             storage: self,

@@ -2,7 +2,7 @@
 
 use super::{BoxWalk, Storage, spaces};
 use crate::host::{Call, Space};
-use crud::batch::{Tables, check_version};
+use crud::batch::{Tables, check_location, check_version};
 use crud::scan::{Found, find};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
@@ -30,6 +30,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let count_only = reader.bool()?;
     let version = if count > 4 { reader.uint()? } else { 0 };
     check_version(layout, version)?;
+    check_location(layout, version)?;
     layout.table.check_request(version)?;
     let selection = Selection::read_wire(layout, &mut Reader::new(selection))?;
     let found = storage.select(layout, &selection, &buckets, count_only)?;
@@ -56,7 +57,12 @@ impl Storage {
     ) -> Result<Found> {
         let id = layout.table.id;
         let before = self.generation(id).ok_or_else(|| self.served().why_not(id))?;
-        self.served().check_present(layout)?;
+        let served = self.served();
+        served.check_present(layout)?;
+        // Which rows are hidden is the present layout's to say.
+        let present = served.layout(id).ok_or_else(|| served.why_not(id))?;
+        check_location(present, layout.table.version)?;
+        let layout = if present.table.location == layout.table.location { layout } else { present };
         let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
         let found = if count_only && self.is_whole(layout, selection, buckets) {
             Found { count: Space(id).len(0)? as u64, ..Found::default() }
@@ -85,7 +91,7 @@ impl Storage {
 
     /// Whether the space holds the rows of these buckets and no others, and knows how many they are.
     pub(super) fn holds_only(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
-        let is_exact = layout.table.engine == Engine::Memtx;
+        let is_exact = layout.table.engine == Engine::Memtx && !layout.table.is_relocating();
         is_exact && (!layout.is_sharded() || (!self.has_strays() && self.guard.borrow().are_all_readable(buckets)))
     }
 

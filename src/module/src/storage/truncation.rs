@@ -44,6 +44,12 @@ impl Truncations {
         due.map(|(table, change)| (*table, *change)).collect()
     }
 
+    /// The last truncation that a table's rows have seen, also while it is being committed.
+    pub fn latest(&self, table: TableId) -> SchemaId {
+        let known = self.seen.borrow().get(&table).copied().filter(|_| self.emptying.borrow().is_empty());
+        known.unwrap_or_else(|| seen(table))
+    }
+
     pub fn emptied(&self, table: TableId) -> u64 {
         self.emptied.borrow().get(&table).copied().unwrap_or(0)
     }

@@ -1,10 +1,10 @@
 //! What is told of every row that becomes another on this instance, by whatever write: the snapshots of running queries
-//! (`moments`) and the columnar copies (`columns`).
+//! (`moments`), the columnar copies (`columns`), and rows that move (`tracker`).
 //!
 //! A trigger of Tarantool is on a table only as long as one of them wants to be told, so writes pay for it only then.
 //! All of it runs on the tx thread.
 
-use super::{columns, moments};
+use super::{columns, moments, tracker};
 use crate::host::lua as host_lua;
 use crate::host::setup;
 use crate::host::{Transaction, Tuple, fiber, guard, inbox, txn};
@@ -131,6 +131,7 @@ fn changed(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<(
     if txn::is_foreign() {
         unsettle();
     }
+    new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::change(table, tuple));
     columns::change(table, old.as_deref(), new.as_deref(), now);
     moments::change(table, old.as_deref(), new.as_deref())
 }

@@ -12,7 +12,7 @@
 use super::master::{self, Master};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, supervisor, txn};
 use crate::replication::acks;
-use crate::router::TableRoute;
+use crate::router::{self, TableRoute};
 use crate::storage::{BoxStore, TableSet, procedure::begun};
 use crud::batch::Steps;
 use crud::wire::{FLAG_NO_RETURN, Verb, write_op_head};
@@ -118,7 +118,7 @@ impl Ledger {
     }
 
     pub fn bucket(&self, id: Id) -> BucketId {
-        id.bucket(self.table.writer().bucket_count)
+        self.master.bucket(id)
     }
 
     fn read(&mut self, id: Id) -> Result<Option<Task>> {
@@ -234,6 +234,9 @@ impl Store for Part<'_, '_> {
 
     fn admit(&mut self, task: &Task) -> Result<i64> {
         let ledger = &self.ledger;
+        if router::get()?.snapshot().tier_of_task(task).is_some_and(|tier| !tier.contains(ledger.bucket(task.id()))) {
+            return Err(master::in_other_tier(task.id()));
+        }
         // Follow-ups that wait to leave must not keep out those that arrive: they may be the same.
         let excess = task.link().map_or(0, |_| ledger.master.agenda.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
@@ -294,7 +297,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
         supervisor::rest();
         let (storage, mut done) = (self.master.storage, Vec::new());
         storage.look_at_lease();
-        let tables = storage.served();
+        let (tables, _begun) = (storage.served(), storage.underway.transaction());
         let kept = match Ledger::new(self.master) {
             Ok(ledger) => {
                 let mut batch =

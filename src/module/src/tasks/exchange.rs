@@ -44,8 +44,7 @@ pub fn stir() {
 }
 
 fn targets() -> Vec<Rc<Target>> {
-    let tier = super::master::table().ok().and_then(|table| table.tier.clone());
-    tier.map_or_else(Vec::new, |tier| tier.targets.clone())
+    super::master::table().iter().flat_map(|table| &table.tiers).flat_map(|tier| tier.targets.clone()).collect()
 }
 
 impl Exchange {

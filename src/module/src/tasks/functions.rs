@@ -78,13 +78,21 @@ pub fn wait(call: &mut Call<'_>) -> Result<()> {
 
 fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let router = router::get()?;
-    let (table, bucket) = router.place_of_task(id)?;
     let left_ms = || (deadline.left_s() * 1e3) as u64;
     // The master answers at the deadline, and says what the task waits for.
     let answered_by = Deadline::after_ms(left_ms() + 1_000);
     router.patiently(deadline, false, || {
-        let target = router.target(table, bucket).map_err(Failure::NotSent)?;
-        call_master(&target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by)
+        let wait = |target: &std::rc::Rc<_>| {
+            call_master(target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by)
+        };
+        // A master that lacks the task gives it a second to arrive.
+        let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
+        match has_tiers.then(|| router.holder_of(id, answered_by)).transpose()?.flatten().map(|holder| wait(&holder)) {
+            None | Some(Err(Failure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
+                router.search(id, answered_by, wait)
+            }
+            Some(answer) => answer,
+        }
     })
 }
 

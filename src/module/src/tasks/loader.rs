@@ -33,16 +33,21 @@ fn load(master: &Master) -> Result<()> {
 
 /// Returns the tasks that can begin at once.
 fn read_slice(master: &Master) -> Result<Vec<Task>> {
-    let (space, until_ns) = (Space(master::table()?.layout.table.id), clock::precise_ns() + SLICE_NS);
+    let (table, (offset, _)) = (master::table()?, master.buckets.get());
+    let (space, until_ns) = (Space(table.layout.table.id), clock::precise_ns() + SLICE_NS);
     let (state, mut agenda, mut due) = (master.node.state(), master.agenda.borrow_mut(), Vec::new());
     while let Some((bucket, behind)) = agenda.next_unread().filter(|_| clock::precise_ns() < until_ns) {
         let mut bytes = Vec::new();
-        master::write_key(&mut bytes, bucket, behind);
+        master::write_key(&mut bytes, offset + bucket, behind);
         let mut rows = space.iterate(0, IteratorKind::Gt, &bytes)?;
         while clock::precise_ns() < until_ns {
             bytes.clear();
             let row = rows.copy_next(&mut bytes)?.then(|| Task::from_tuple(&bytes)).transpose()?;
-            let row = row.filter(|task| task.bucket == bucket);
+            let row = row.filter(|task| task.bucket == offset + bucket);
+            if let Some(hidden) = row.as_ref().filter(|_| !table.layout.shows(&bytes)) {
+                agenda.skip(bucket, hidden.id());
+                continue;
+            }
             agenda.load(bucket, row.as_ref());
             let Some(task) = row else { break };
             let is_orphan = || task.holder().is_some_and(|worker| master::is_gone(&state, &worker));

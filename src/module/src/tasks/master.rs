@@ -22,6 +22,10 @@ pub struct Master {
     pub timetable: RefCell<Timetable>,
     /// The tenure that the agenda is of; None on a replica, and before there is a table of tasks.
     tenure: Cell<Option<u64>>,
+    /// When tasks last came from another tier or went there.
+    switched: Cell<u64>,
+    /// The offset and the count of this tier's buckets. The agenda numbers them from 1.
+    pub buckets: Cell<(u32, u32)>,
     /// The catalog version that queues, workers and schedules were last compared with.
     surveyed: Cell<u64>,
     /// For the dispatcher, and for the loader.
@@ -52,6 +56,8 @@ pub fn open(node: &'static Node) -> Result<&'static Master> {
         agenda: RefCell::default(),
         timetable: RefCell::default(),
         tenure: Cell::new(None),
+        switched: Cell::new(0),
+        buckets: Cell::new((0, 0)),
         surveyed: Cell::new(0),
         due: Due::new()?,
         unread: Due::new()?,
@@ -75,6 +81,10 @@ pub fn table() -> Result<Rc<TableRoute>> {
     router::get()?.task_table().ok_or_else(|| Error::new(Code::NotReady, "the table of tasks is not here yet"))
 }
 
+pub fn in_other_tier(id: Id) -> Error {
+    Error::new(Code::WrongBucket, format!("task {id} belongs to another tier"))
+}
+
 /// Appends the key of the primary index.
 pub fn write_key(out: &mut Vec<u8>, bucket: BucketId, id: Id) {
     write_array_len(out, 3);
@@ -94,22 +104,26 @@ impl Master {
         let Ok(table) = table() else { return };
         let (state, guard, mut agenda) = (self.node.state(), self.storage.guard.borrow(), self.agenda.borrow_mut());
         let tenure = guard.is_master().then(|| guard.tenure());
-        let mut has_changed = self.tenure.replace(tenure) != tenure;
+        let Ok(tier) = state.topology.tier(&self.node.config.tier.as_str().into()) else { return };
+        self.buckets.set((tier.bucket_offset, tier.bucket_count));
+        let switched = table.layout.table.location.switched;
+        let mut has_changed = (self.tenure.replace(tenure), self.switched.replace(switched)) != (tenure, switched);
         if has_changed {
-            *agenda = Agenda::new(table.writer().bucket_count);
+            *agenda = Agenda::new(tier.bucket_count);
         }
         let is_news = self.surveyed.replace(state.version) != state.version;
         if is_news || has_changed {
             agenda.configure(&state.programs.queues);
             agenda.recall(|worker| is_gone(&state, worker));
         }
-        has_changed |= tenure.is_some() && agenda.own(|bucket| guard.state(bucket) == BucketState::Active);
+        has_changed |=
+            tenure.is_some() && agenda.own(|bucket| guard.state(tier.bucket_offset + bucket) == BucketState::Active);
         if has_changed {
             self.awaited.borrow().values().for_each(|awaited| awaited.notify_all());
             self.unread.wake();
         }
         if is_news || has_changed {
-            self.timetable.borrow_mut().follow(&state, &mut agenda);
+            self.timetable.borrow_mut().follow(&state, &tier.name, &mut agenda);
         }
         self.announce();
     }
@@ -134,19 +148,30 @@ impl Master {
 
     /// Whether a transaction has a chance just now.
     pub fn can_write(&self) -> bool {
-        self.is_master() && lease::holds() && acks::check_in_sync().is_ok()
+        let is_open = table().is_ok_and(|table| storage::relocating::check_open(&table.layout).is_ok());
+        self.is_master() && is_open && lease::holds() && acks::check_in_sync().is_ok()
+    }
+
+    /// The bucket of an id in this tier.
+    pub fn bucket(&self, id: Id) -> BucketId {
+        let (offset, count) = self.buckets.get();
+        offset + id.bucket(count)
     }
 
     /// A row as it is in memory, which may be lost yet. Errors: those of a write to its bucket.
     pub fn read(&self, table: &TableRoute, id: Id) -> Result<Option<Task>> {
-        let (bucket, mut bytes) = (id.bucket(table.writer().bucket_count), Vec::with_capacity(256));
+        let (bucket, mut bytes) = (self.bucket(id), Vec::with_capacity(256));
         self.storage.guard.borrow().check_write(bucket)?;
+        storage::relocating::check_open(&table.layout)?;
+        if self.switched.get() != table.layout.table.location.switched || self.buckets.get().1 == 0 {
+            return Err(Error::new(Code::NotReady, "the master has yet to look at its tasks"));
+        }
         write_key(&mut bytes, bucket, id);
         let found = Space(table.layout.table.id).get(0, &bytes).map_err(storage::spaces::out_of_step)?;
         let Some(tuple) = found else { return Ok(None) };
         bytes.clear();
         tuple.copy_to(&mut bytes);
-        Task::from_tuple(&bytes).map(Some)
+        if table.layout.shows(&bytes) { Task::from_tuple(&bytes).map(Some) } else { Err(in_other_tier(id)) }
     }
 
     /// What all rows of tasks may take here.

@@ -5,7 +5,7 @@ use super::master::Master;
 use crate::host::clock;
 use crate::router::{self, submission::policy_of};
 use catalog::State;
-use model::{Code, Result};
+use model::{Code, Result, TierName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tasks::agenda::Timers;
@@ -18,7 +18,7 @@ const FIRED_MAX: usize = 128;
 pub struct Timetable {
     /// The versions of programs and tables that the plans are of.
     versions: (u64, u64),
-    /// Of all schedules of the cluster, by their cursors.
+    /// Of all schedules of the tier, by their cursors.
     plans: BTreeMap<Id, Rc<Plan>>,
     timers: Timers,
     /// Cursors by the tasks whose ends they wait for.
@@ -36,10 +36,10 @@ pub fn is_in_use(state: &State, cursor: &Task) -> bool {
 
 impl Timetable {
     /// The catalog or the buckets have changed.
-    pub fn follow(&mut self, state: &State, agenda: &mut Agenda) {
+    pub fn follow(&mut self, state: &State, tier: &TierName, agenda: &mut Agenda) {
         let versions = (state.programs.version, state.schema.version);
         if std::mem::replace(&mut self.versions, versions) != versions {
-            self.plan(state);
+            self.plan(state, tier);
             let unplanned = agenda.cursors.iter().filter(|cursor| !self.plans.contains_key(cursor));
             unplanned.for_each(|cursor| agenda.timers.set(0, *cursor));
         }
@@ -47,9 +47,15 @@ impl Timetable {
         self.plans.keys().filter(|cursor| agenda.owns(**cursor)).for_each(|cursor| self.timers.set(0, *cursor));
     }
 
-    fn plan(&mut self, state: &State) {
+    fn plan(&mut self, state: &State, tier: &TierName) {
         self.plans.clear();
         for (name, schedule) in &state.programs.schedules {
+            let place = schedule.submission.place.as_ref().map(|(table, key)| (table.as_str(), key.as_slice()));
+            if router::get()
+                .is_ok_and(|router| router.snapshot().tier_of_tasks(place).is_some_and(|its| its.tier != *tier))
+            {
+                continue;
+            }
             let home = router::get().and_then(|router| router.home_of(&schedule.submission));
             match home.and_then(|home| Plan::new(name, schedule.arc(), home)) {
                 Ok(plan) => _ = self.plans.insert(plan.cursor, Rc::new(plan)),

@@ -1,6 +1,6 @@
 //! When the source of a move closes the buckets for writes, and for how long at most.
 //!
-//! Writers go on while a bucket is copied, and what they touched goes again, a few buckets a slice. A round is all that
+//! Writers go on while a bucket is copied, and the rows that they touched go again. A round is all that
 //! was touched when it began. While writers touch less than a round sends, rounds shrink, and in the end so little is
 //! left that clients do not notice when writes wait for it. Where rounds do not shrink, copying on would never end:
 //! then writes wait for one more round.
@@ -8,22 +8,20 @@
 //! How long they wait is bounded too: a source that is not done in time opens again, copies another round, and may
 //! take twice as long for the next attempt.
 
-/// So few touched buckets that writes can wait for them.
-const TOUCHED_FEW: usize = 4;
+/// So few touched rows that writes can wait for them.
+const TOUCHED_FEW: usize = 256;
 /// A round that is not smaller than this share of the one before does not count as shrinking: 3 of 4.
 const SHRINKS_TO: (usize, usize) = (3, 4);
 /// Rounds behind the scan at most, however they shrink.
 const ROUNDS_MAX: u32 = 16;
 /// How long writes wait at most, in the first attempt and in any.
-const CLOSED_FIRST_MS: u64 = 500;
-const CLOSED_MAX_MS: u64 = 8_000;
-/// After this many attempts writes wait for as long as it takes: the copy would not end otherwise.
-const ATTEMPTS_MAX: u32 = 6;
+const CLOSED_FIRST_MS: u64 = 40;
+const CLOSED_MAX_MS: u64 = 60_000;
 
 /// The rounds of one copy behind its scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rounds {
-    /// With how many touched buckets the present round began; None before the first.
+    /// With how many touched rows the present round began; None before the first.
     began_with: Option<usize>,
     /// How many of them are still to be sent.
     left: usize,
@@ -33,8 +31,8 @@ pub struct Rounds {
 }
 
 impl Rounds {
-    /// Asked before each slice behind the scan, with the number of buckets that were touched since they were last sent.
-    /// Returns for how many milliseconds at most to close them all now; None to go on with writers.
+    /// Asked before each slice behind the scan, with the number of rows that were touched since they were last sent.
+    /// Returns for how many milliseconds at most to close the buckets now; None to go on with writers.
     pub fn close_for_ms(&mut self, touched: usize) -> Option<u64> {
         let closed_ms = (CLOSED_FIRST_MS << self.attempts.min(16)).min(CLOSED_MAX_MS);
         if touched <= TOUCHED_FEW {
@@ -53,12 +51,7 @@ impl Rounds {
         None
     }
 
-    /// Whether the buckets stay closed until the rest is sent, when they are closed now.
-    pub fn is_last_attempt(&self) -> bool {
-        self.attempts >= ATTEMPTS_MAX
-    }
-
-    /// A slice with this many touched buckets goes out.
+    /// A slice with this many touched rows goes out.
     pub fn sent(&mut self, touched: usize) {
         self.left = self.left.saturating_sub(touched);
     }
@@ -97,13 +90,13 @@ mod tests {
 
     #[test]
     fn rounds_that_shrink_go_on_until_little_is_left() {
-        let (slices, touched) = copy(&mut Rounds::default(), 64, |round| 64 >> round);
-        assert_eq!((slices, touched), (16 + 8 + 4 + 2, TOUCHED_FEW));
+        let (slices, touched) = copy(&mut Rounds::default(), 4096, |round| 4096 >> round);
+        assert_eq!((slices, touched), (1024 + 512 + 256 + 128, TOUCHED_FEW));
     }
 
     #[test]
     fn writers_that_touch_everything_again_and_again_wait_after_one_round() {
-        assert_eq!(copy(&mut Rounds::default(), 100, |_| 100), (25, 100));
+        assert_eq!(copy(&mut Rounds::default(), 1000, |_| 1000), (250, 1000));
     }
 
     #[test]
@@ -112,12 +105,12 @@ mod tests {
         let mut bounds = vec![];
         for _ in 0..40 {
             bounds.push(rounds.close_for_ms(1).unwrap());
-            assert_eq!(rounds.is_last_attempt(), bounds.len() > ATTEMPTS_MAX as usize);
+
             rounds.opened_again();
         }
-        assert_eq!(bounds[..6], [500, 1_000, 2_000, 4_000, 8_000, 8_000]);
+        assert_eq!(bounds[..6], [40, 80, 160, 320, 640, 1_280]);
         assert_eq!(bounds[39], CLOSED_MAX_MS);
-        assert_eq!(rounds.close_for_ms(100), None, "writers get a round between two attempts");
+        assert_eq!(rounds.close_for_ms(1000), None, "writers get a round between two attempts");
     }
 
     proptest! {

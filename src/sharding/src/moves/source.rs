@@ -99,6 +99,11 @@ impl<K: Ord + Clone, C> Source<K, C> {
         }
     }
 
+    /// How many changed rows wait to be sent.
+    pub fn backlog(&self) -> usize {
+        self.changed.len()
+    }
+
     /// An entry of the log, or a snapshot, was applied.
     pub fn applied(&mut self, view: &MoveView) -> Vec<SourceCommand> {
         let copying = view.phase == Some(MovePhase::Copying);
@@ -135,15 +140,14 @@ impl<K: Ord + Clone, C> Source<K, C> {
         self.changed = BTreeSet::new();
     }
 
-    /// The destination pulls. `scan` reads rows behind a cursor (None: from the first) and returns the cursor to go on
-    /// from, or None at the end; it and the reading of the changed keys' rows happen in one go with this call, so that
-    /// no write comes between. The buckets are closed as soon as a slice with `keys_max` changed keys completes the
-    /// copy.
+    /// The destination pulls. `take` reads the row of a changed key, unless the slice is full. Then `scan` reads rows behind
+    /// a cursor (None: from the first) and returns the cursor to go on from, or None at the end. The buckets are closed as
+    /// soon as a slice completes the copy.
     pub fn pull(
         &mut self,
         view: &MoveView,
         pull: &Pull,
-        keys_max: usize,
+        take: impl FnMut(&K) -> bool,
         scan: impl FnOnce(Option<&C>) -> Option<C>,
     ) -> Answer<K> {
         let current = view.phase == Some(MovePhase::Copying)
@@ -168,7 +172,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
             _ if pull.have > 0 => return Answer::Send(Pulled::StartOver { copy: pull.copy.clone() }),
             _ => self.begin(&pull.copy),
         }
-        Answer::Send(self.slice(pull, keys_max, scan))
+        Answer::Send(self.slice(pull, take, scan))
     }
 
     fn begin(&mut self, copy: &Copying) {
@@ -182,19 +186,22 @@ impl<K: Ord + Clone, C> Source<K, C> {
         }
     }
 
-    fn slice(&mut self, pull: &Pull, keys_max: usize, scan: impl FnOnce(Option<&C>) -> Option<C>) -> Pulled<K> {
+    fn slice(
+        &mut self,
+        pull: &Pull,
+        mut take: impl FnMut(&K) -> bool,
+        scan: impl FnOnce(Option<&C>) -> Option<C>,
+    ) -> Pulled<K> {
+        let mut changed = vec![];
+        while self.changed.first().is_some_and(&mut take) {
+            changed.extend(self.changed.pop_first());
+        }
         let reached = match &self.cursor {
             Cursor::Start => scan(None),
             Cursor::At(cursor) => scan(Some(cursor)),
             Cursor::End => None,
         };
         self.cursor = reached.map_or(Cursor::End, Cursor::At);
-        let mut changed = vec![];
-        while changed.len() < keys_max
-            && let Some(key) = self.changed.pop_first()
-        {
-            changed.push(key);
-        }
         let last = matches!(self.cursor, Cursor::End) && self.changed.is_empty();
         if last {
             self.state = SourceState::Closed;

@@ -71,7 +71,7 @@ impl Acks {
             master: replicaset.master.as_ref(),
             master_term: replicaset.master_term,
             in_sync: &replicaset.in_sync,
-            min_in_sync: state.settings.count(Setting::MinInSync),
+            min_in_sync: state.min_in_sync(replicaset),
             shared: replicaset.history.last().map_or(0, |cut| cut.kept.shared.get(number)),
         };
         let holds = |name: &InstanceName, version| {

@@ -270,6 +270,8 @@ impl Process {
         Observed {
             incarnation: Some(self.incarnation),
             silent_ms: 0,
+            absent_ms: 0,
+            memory_bytes: None,
             lease_left_ms: 0,
             seen: topology.part_version(record),
             ready: self.incarnation > 0 && is_in_place && !self.is_stray && record.state != InstanceState::Expelled,

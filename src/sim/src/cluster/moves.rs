@@ -266,11 +266,17 @@ impl World {
         let keys: Vec<Key> = keys_of(one.record.buckets).collect();
         let mut rows: Rows = Vec::new();
         let row = |key: Key| (key, store.lists.get(&key).cloned());
-        let answer = one.machine.pull(&seen, pull, CHANGED_MAX, |reached| {
-            let next = keys.iter().copied().find(|key| reached.is_none_or(|reached| key > reached));
-            rows.extend(next.map(row));
-            next.filter(|next| keys.last() != Some(next))
-        });
+        let mut room = 0..CHANGED_MAX;
+        let answer = one.machine.pull(
+            &seen,
+            pull,
+            |_| room.next().is_some(),
+            |reached| {
+                let next = keys.iter().copied().find(|key| reached.is_none_or(|reached| key > reached));
+                rows.extend(next.map(row));
+                next.filter(|next| keys.last() != Some(next))
+            },
+        );
         let (pulled, rows) = match answer {
             Answer::Send(pulled) => {
                 if let Pulled::Slice { changed, .. } = &pulled {

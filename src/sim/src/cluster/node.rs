@@ -226,6 +226,8 @@ impl Node {
             address: address_of(self.number),
             failure_domain: BTreeMap::new(),
             lost_power: false,
+            labels: Default::default(),
+            succeeds: None,
             reads: self.reads,
         }
     }

@@ -37,6 +37,8 @@ mod tests {
             address: "i1:3301".into(),
             failure_domain: BTreeMap::new(),
             lost_power: false,
+            labels: Default::default(),
+            succeeds: None,
             reads: model::Format::FIRST,
         };
         let tier = TierSpec { name: "default".into(), replication_factor: 2, bucket_count: 8, can_vote: true };

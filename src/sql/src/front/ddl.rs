@@ -172,11 +172,12 @@ pub(super) fn finish_all(source: &mut Source, actions: Vec<SchemaAction>) -> Res
 }
 
 /// `WAIT APPLIED GLOBALLY | LOCALLY` or `OPTION (TIMEOUT = s)`; false when neither is next.
-fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> Result<bool> {
+pub(super) fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> Result<bool> {
     if source.take_word("WAIT") {
         source.expect_word("APPLIED")?;
         // Every schema change waits for all online instances, which is what both words ask for and more.
-        if !source.take_word("GLOBALLY") {
+        clauses.waits_globally = source.take_word("GLOBALLY");
+        if !clauses.waits_globally {
             source.expect_word("LOCALLY")?;
         }
         return Ok(true);
@@ -347,6 +348,7 @@ impl Assembly<'_, '_> {
             state: TableState::Preparing,
             checks: self.checks(constraints)?,
             rewrites: Default::default(),
+            location: Default::default(),
             durability: clauses.durability.unwrap_or_default(),
         };
         for (position, draft) in self.columns.into_iter().enumerate() {

@@ -315,6 +315,7 @@ impl Execution<'_> {
             }
             Statement::Schema(schema) => self.schema(schema).await,
             Statement::Access(access) => self.access(access).await,
+            Statement::Placement(placement) => self.placement(placement).await,
             Statement::Call(call) => self.call(call).await,
             Statement::Do(block) => self.block(block).await,
             Statement::Transaction(statements) => {
@@ -456,12 +457,17 @@ impl Execution<'_> {
             views::expand(&mut query, &*schema)?;
             lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
         }
-        let mut rows = Vec::new();
-        for line in &lines {
-            msgpack::write_array_len(&mut rows, 1);
-            msgpack::write_str(&mut rows, line);
-        }
-        let columns = vec![ResultColumn { name: "plan".into(), ty: "text".into() }];
-        Ok(Answer::Rows(RowSet { columns, rows, count: lines.len() }))
+        Ok(plan_rows(&lines))
     }
+}
+
+/// What EXPLAIN answers.
+pub(super) fn plan_rows(lines: &[String]) -> Answer {
+    let mut rows = Vec::new();
+    for line in lines {
+        msgpack::write_array_len(&mut rows, 1);
+        msgpack::write_str(&mut rows, line);
+    }
+    let columns = vec![ResultColumn { name: "plan".into(), ty: "text".into() }];
+    Answer::Rows(RowSet { columns, rows, count: lines.len() })
 }

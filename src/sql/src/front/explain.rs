@@ -35,19 +35,14 @@ fn waits(durability: Durability) -> &'static str {
 
 /// All replicasets that have rows of the table.
 pub(super) fn all_owners(table: &Table, schema: &dyn Schema) -> BTreeSet<ReplicasetName> {
-    match &table.distribution {
-        Distribution::Global => BTreeSet::new(),
-        Distribution::Sharded { tier, .. } => {
-            schema.placement(tier).into_iter().map(|range| range.replicaset).collect()
-        }
-    }
+    schema.owners(table).into_iter().map(|range| range.replicaset).collect()
 }
 
 /// The replicaset that owns the bucket of these values of the sharding key; None when that can not be said.
 fn owner(table: &Table, key: &[Value], schema: &dyn Schema) -> Option<ReplicasetName> {
     let Distribution::Sharded { tier, .. } = &table.distribution else { return None };
-    let bucket = sharding::bucket_of(sharding::hash_values(key.iter()).ok()?, schema.bucket_count(tier)?);
-    let range = schema.placement(tier).into_iter().find(|range| range.buckets.contains(bucket))?;
+    let bucket = sharding::bucket_of_key(table, schema.bucket_count(tier)?, &key.iter().collect::<Vec<_>>()).ok()?;
+    let range = schema.owners(table).into_iter().find(|range| range.buckets.contains(bucket))?;
     Some(range.replicaset)
 }
 
@@ -103,7 +98,15 @@ pub(super) fn owners_of_condition(
     let key: Option<Vec<Value>> = table.sharding_key().and_then(|key| key.iter().map(value).collect());
     match key.and_then(|key| owner(table, &key, schema)) {
         Some(owner) => BTreeSet::from([owner]),
-        None => all_owners(table, schema),
+        None => match table
+            .location
+            .present
+            .as_ref()
+            .and_then(|by| Some(by.tier_of(&value(table.sharding_key()?.get(by.part)?)?)))
+        {
+            Some(only) => schema.placement(&only.tier).into_iter().map(|range| range.replicaset).collect(),
+            None => all_owners(table, schema),
+        },
     }
 }
 

@@ -12,11 +12,12 @@ use crate::front::ddl_routine::call;
 use crate::front::identity::order_options;
 use crate::front::named::place_arguments;
 use crate::front::nested::Missing;
+use crate::front::placement;
 use crate::front::routine;
 use crate::front::scan::{Scanned, TextLimits, scan};
 use crate::front::seconds;
 use crate::front::secrets;
-use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
+use crate::front::statement::{PlacementStatement, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax};
@@ -137,6 +138,12 @@ pub(super) fn parse_tokens(
     order_options(&mut tokens);
     place_arguments(&mut tokens);
     take_exclude(text, &mut tokens)?;
+    // The parser takes `a. 1` for a field, and writes it so that it can not be read again.
+    if let Some(pair) =
+        tokens.windows(2).find(|pair| matches!((&pair[0].token, &pair[1].token), (Token::Period, Token::Number(..))))
+    {
+        return Err(syntax("expected a name behind the period", text, Position::of(pair[1].span.start)));
+    }
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
     let mut source = Source { text, parser, replaces, overriding, is_stored };
@@ -434,6 +441,9 @@ impl<'a> Source<'a> {
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                if let Some(placement) = placement::statement(self)? {
+                    return Ok(Statement::Placement(placement));
+                }
                 match access_statement(self)? {
                     Some(access) => Ok(Statement::Access(access)),
                     None => ddl::schema_statement(self).map(Statement::Schema),
@@ -475,6 +485,10 @@ impl<'a> Source<'a> {
         }
         let at = self.here();
         match self.statement_to_explain()? {
+            Statement::Placement(change) if !analyze => {
+                Ok(Statement::Placement(PlacementStatement { is_dry_run: true, ..change }))
+            }
+            Statement::Placement(_) => Err(self.unsupported("EXPLAIN ANALYZE of a change of tiers or rules", at)),
             Statement::Explain { .. } | Statement::Schema(_) | Statement::Access(_) | Statement::Call(_) => {
                 Err(syntax("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
             }

@@ -47,7 +47,7 @@ impl Needs<'_> {
                 SchemaAction::CreateTableAs { query, .. } => self.query(query),
                 _ => Ok(()),
             }),
-            Statement::Access(_) | Statement::Do(_) => Ok(()),
+            Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
                 self.add(Target::Routine(call.name.text.clone()), Rights::EXECUTE);
                 self.expressions(None, &[], None, call.arguments.iter().map(|(_, value)| value).collect())

@@ -5,7 +5,8 @@
 
 use crate::syntax::Name;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, Routine, Sequence, Table, Value,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, PlacementChange, Routine, Sequence,
+    Table, Value,
 };
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -24,6 +25,7 @@ pub enum Statement {
     Delete(Delete),
     Schema(SchemaStatement),
     Access(AccessStatement),
+    Placement(PlacementStatement),
     Call(Call),
     /// `DO $$ ... $$`: a procedure without a name.
     Do(Arc<Routine>),
@@ -101,6 +103,17 @@ pub struct Delete {
     pub using: Vec<TableWithJoins>,
     pub selection: Option<Expr>,
     pub returning: Option<Vec<SelectItem>>,
+}
+
+/// A change of tiers or rules.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PlacementStatement {
+    pub change: PlacementChange,
+    /// WAIT APPLIED GLOBALLY: it returns when the rows have moved.
+    pub waits: bool,
+    pub timeout_ms: Option<u64>,
+    /// EXPLAIN: it only says what would move.
+    pub is_dry_run: bool,
 }
 
 /// A change of users, roles or rights.
@@ -293,6 +306,7 @@ pub(super) struct TableClauses {
     pub engine: Option<Engine>,
     pub distribution: Option<DistributionDraft>,
     pub durability: Option<Durability>,
+    pub waits_globally: bool,
     pub timeout_ms: Option<u64>,
 }
 
@@ -314,6 +328,7 @@ impl Statement {
             Statement::Transaction(_) => "BEGIN",
             Statement::Call(_) => "CALL",
             Statement::Do(_) => "DO",
+            Statement::Placement(_) => "a change of tiers or rules",
             Statement::Access(_) => "a change of users or rights",
             Statement::Schema(schema) => match schema.actions.first() {
                 None => "CREATE SCHEMA",

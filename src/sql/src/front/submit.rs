@@ -97,6 +97,7 @@ fn shape() -> Table {
         checks: Vec::new(),
         durability: Default::default(),
         rewrites: Default::default(),
+        location: Default::default(),
     }
 }
 

@@ -21,6 +21,8 @@ impl Catalog {
             address: "127.0.0.1:3301".into(),
             failure_domain: BTreeMap::new(),
             lost_power: false,
+            labels: Default::default(),
+            succeeds: None,
             reads: model::Format::FIRST,
         };
         let tier = TierSpec { name: TierName::from(super::TIER), replication_factor: 1, bucket_count, can_vote: true };

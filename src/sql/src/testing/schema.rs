@@ -118,6 +118,7 @@ impl TableBuilder {
             state: TableState::Operable,
             checks: Vec::new(),
             rewrites: Default::default(),
+            location: Default::default(),
             durability: Durability::Replicated,
         };
         Self { table }

@@ -35,6 +35,8 @@ fn newcomer(number: u8) -> Newcomer {
         address: format!("127.0.0.1:{}", 3300 + u16::from(number)),
         failure_domain: BTreeMap::from([("dc".to_owned(), "a".to_owned())]),
         lost_power: false,
+        labels: Default::default(),
+        succeeds: None,
         reads: Format::NEWEST,
     }
 }

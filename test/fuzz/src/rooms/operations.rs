@@ -86,7 +86,7 @@ pub fn run(data: &[u8]) {
     let operations: Vec<&[u8]> = (0..OPERATIONS_MAX).map_while(|_| reader.raw().ok()).collect();
     let (layout, tuple) = (layout(), row());
     let mut guard = BucketGuard::new("i1");
-    let tenure = guard.set_version(7, BUCKETS, true).expect("it becomes the master");
+    let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).expect("it becomes the master");
     guard.inherited(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     let (guard, tables) = (RefCell::new(guard), Things(&layout));

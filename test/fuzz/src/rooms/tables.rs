@@ -41,6 +41,7 @@ pub fn things() -> Table {
         state: TableState::Operable,
         checks: vec![],
         rewrites: Default::default(),
+        location: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -184,9 +184,14 @@ pub fn on_change(node: &'static Node, state: &State) {
     let Ok(lineage) = get() else { return };
     let is_past = replicaset(node, state).is_some_and(|replicaset| replicaset.history.is_past(lineage.seen.get()));
     let members = state.topology.instances.len();
-    if lineage.members.replace(members) != members || is_past {
+    if lineage.members.replace(members) != members || is_past || is_set_free(node, state) {
         lineage.due.wake();
     }
+}
+
+/// Such an instance goes the way of one that has diverged. A newcomer's catalog may still be about its former data.
+fn is_set_free(node: &Node, state: &State) -> bool {
+    state.topology.instances.get(&node.me.name).is_some_and(|me| me.uuid == node.me.uuid && me.transfer.is_some())
 }
 
 /// Looks whether this instance has diverged, and does what is to be done about it then.
@@ -194,6 +199,10 @@ fn look(node: &'static Node) -> Result<()> {
     // Before the cluster has counted this incarnation, the catalog on disk may be long past.
     if node.facts.incarnation.get() == 0 {
         return Ok(());
+    }
+    if is_set_free(node, &node.state()) && !get()?.is_stray() {
+        log::warn!("picodata: the cluster wants instance {} in another replicaset", node.me.name);
+        get()?.stray.replace(Some("it was set free".into()));
     }
     if !get()?.is_stray() {
         get()?.work.run(Deadline::NEVER, || keep_followed(node, 0))?;

@@ -90,7 +90,7 @@ fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryAnswer> {
         incarnation: instance.incarnation,
         address: instance.address.clone(),
         history: replicaset.history.clone(),
-        is_needed: replicaset.needs(&name),
+        is_needed: replicaset.needs(&name) && instance.transfer.is_none(),
         is_online: instance.is_online(),
         is_voter: node.raft.status().membership.is_voter(instance.raft_id),
     })

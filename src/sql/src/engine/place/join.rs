@@ -84,7 +84,7 @@ impl Placer<'_> {
                 keys.extend(join.keys_of(JoinSide::Right, &b.keys, left_columns));
                 let plan = rebuild(plan, vec![l, r])?;
                 let limit = plan.fetch();
-                let spread = Spread { tier: a.tier, keys, limit, shipped: [a.shipped, b.shipped].concat() };
+                let spread = Spread { like: a.like, keys, limit, shipped: [a.shipped, b.shipped].concat() };
                 Ok(Placed { plan, place: Place::Storages(spread) })
             }
             (Placed { plan: l, place: Place::Storages(spread) }, Placed { plan: r, place: Place::Anywhere })

@@ -73,11 +73,10 @@ pub(super) fn cover(keys: &[Key], exprs: &[Arc<dyn PhysicalExpr>]) -> bool {
 
 /// What two sides of a UNION have in common.
 pub(super) fn in_common(a: Spread, b: Spread) -> Spread {
-    let same_tier = a.tier == b.tier;
+    let same_tier = a.is_tiered_like(&b);
     let has = |key: &Key| b.keys.iter().any(|other| other.columns == key.columns && other.hashes_like(key));
     let keys = if same_tier { a.keys.iter().filter(|key| has(key)).cloned().collect() } else { Vec::new() };
-    let tier = if same_tier { a.tier } else { None };
-    Spread { tier, keys, limit: None, shipped: [a.shipped, b.shipped].concat() }
+    Spread { like: a.like.filter(|_| same_tier), keys, limit: None, shipped: [a.shipped, b.shipped].concat() }
 }
 
 /// Whether a join on these pairs of columns finds all partners of a row at the row's own storage.
@@ -87,7 +86,7 @@ pub(super) fn meet(
     on: &[(PhysicalExprRef, PhysicalExprRef)],
     inputs: [&dyn ExecutionPlan; 2],
 ) -> bool {
-    if left.tier.is_none() || left.tier != right.tier {
+    if !left.is_tiered_like(right) {
         return false;
     }
     let pairs: Vec<(usize, usize)> =

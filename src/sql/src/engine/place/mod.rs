@@ -51,7 +51,7 @@ use datafusion::physical_plan::{
 };
 use generics::Tree;
 use keys::Key;
-use model::{Distribution, TierName};
+use model::{Distribution, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -105,8 +105,8 @@ enum Place {
 /// How rows lie over the storages.
 #[derive(Clone, Default)]
 struct Spread {
-    /// The tier whose bucket map says where `keys` are; None when rows of several tiers are mixed.
-    tier: Option<TierName>,
+    /// A table whose tiers and rules say where `keys` are; None when rows of tables that differ in them are mixed.
+    like: Option<Arc<Table>>,
     /// Rows that are equal in all columns of one of these are at the same storage.
     keys: Vec<Key>,
     /// The number of rows that each storage has cut its own to, and the cut has to be made over all of them before
@@ -114,6 +114,12 @@ struct Spread {
     limit: Option<usize>,
     /// What has to be sent along.
     shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
+}
+
+impl Spread {
+    fn is_tiered_like(&self, other: &Spread) -> bool {
+        self.like.as_ref().zip(other.like.as_ref()).is_some_and(|(own, its)| own.is_tiered_like(its))
+    }
 }
 
 impl Placed {
@@ -264,13 +270,11 @@ impl Placer<'_> {
         let mut targets: BTreeMap<_, Target> = BTreeMap::new();
         fragment.apply(&mut |node| {
             let Some(scan) = node.downcast_ref::<ScanExec>() else { return Ok(TreeNodeRecursion::Continue) };
-            let Distribution::Sharded { tier, .. } = &scan.table.distribution else {
-                return Ok(TreeNodeRecursion::Continue);
-            };
+
             if scan.access.ranges.is_empty() {
                 return Ok(TreeNodeRecursion::Continue);
             }
-            for owned in self.schema.placement(tier) {
+            for owned in self.schema.owners(&scan.table) {
                 let buckets = match &scan.access.buckets {
                     None => vec![owned.buckets],
                     Some(wanted) => wanted.iter().filter_map(|range| intersect(*range, owned.buckets)).collect(),
@@ -299,8 +303,8 @@ fn leaf(plan: Arc<dyn ExecutionPlan>) -> Placed {
         Some(scan) => match &scan.table.distribution {
             Distribution::Global if scan.fetch.is_some() => Place::Router,
             Distribution::Global => Place::Anywhere,
-            Distribution::Sharded { key, tier } => Place::Storages(Spread {
-                tier: Some(tier.clone()),
+            Distribution::Sharded { key, .. } => Place::Storages(Spread {
+                like: Some(Arc::clone(&scan.table)),
                 keys: Key::of_scan(scan, key).into_iter().collect(),
                 limit: scan.fetch,
                 shipped: Vec::new(),

@@ -10,10 +10,16 @@ use crate::engine::run::gather::ShippedExec;
 use crate::engine::run::ranges::{Access, index_columns};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::Site;
+use datafusion::arrow::datatypes;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::TaskContext;
+use datafusion::physical_expr::PhysicalExprRef;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
+use datafusion_proto::physical_plan::{
+    DefaultPhysicalProtoConverter, PhysicalExtensionCodec, PhysicalPlanDecodeContext, PhysicalProtoConverterExtension,
+};
+use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
+use datafusion_proto::protobuf::{PhysicalExprNode, PhysicalPlanNode};
 use model::msgpack::{Reader, write_array_len, write_bool, write_nil, write_str, write_uint};
 use model::{Code, Error, Result, Table, Value};
 use std::sync::Arc;
@@ -68,6 +74,47 @@ impl PhysicalExtensionCodec for Codec {
             },
             _ => Err(wrap(Error::new(Code::Argument, "a fragment has a node that is not known here"))),
         }
+    }
+}
+
+/// Refuses the engine's own sources and sinks, which no router sends: they open files, or trust the lengths in their bytes.
+impl PhysicalProtoConverterExtension for Codec {
+    fn proto_to_execution_plan(
+        &self,
+        node: &PhysicalPlanNode,
+        context: &PhysicalPlanDecodeContext<'_>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        use PhysicalPlanType::*;
+        match node.physical_plan_type {
+            Some(MemoryScan(_) | ArrowScan(_) | AvroScan(_) | CsvScan(_) | JsonScan(_) | ParquetScan(_))
+            | Some(CsvSink(_) | JsonSink(_) | ParquetSink(_)) => Err(wrap(broken())),
+            _ => self.default_proto_to_execution_plan(node, context),
+        }
+    }
+
+    fn proto_to_physical_expr(
+        &self,
+        node: &PhysicalExprNode,
+        input: &datatypes::Schema,
+        context: &PhysicalPlanDecodeContext<'_>,
+    ) -> DfResult<PhysicalExprRef> {
+        self.default_proto_to_physical_expr(node, input, context)
+    }
+
+    fn execution_plan_to_proto(
+        &self,
+        plan: &Arc<dyn ExecutionPlan>,
+        codec: &dyn PhysicalExtensionCodec,
+    ) -> DfResult<PhysicalPlanNode> {
+        DefaultPhysicalProtoConverter {}.execution_plan_to_proto(plan, codec)
+    }
+
+    fn physical_expr_to_proto(
+        &self,
+        expr: &PhysicalExprRef,
+        codec: &dyn PhysicalExtensionCodec,
+    ) -> DfResult<PhysicalExprNode> {
+        DefaultPhysicalProtoConverter {}.physical_expr_to_proto(expr, codec)
     }
 }
 

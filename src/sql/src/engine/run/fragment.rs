@@ -19,7 +19,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion_proto::bytes::{
-    physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
+    physical_plan_from_bytes_with_proto_converter, physical_plan_to_bytes_with_extension_codec,
 };
 use futures::StreamExt;
 use model::{Code, Error, Result};
@@ -85,7 +85,7 @@ impl FrameStream {
     /// Errors: `Argument` or `SchemaChanged` when the plan can not be read here.
     pub fn start(plan: &[u8], context: Arc<TaskContext>, site: &Site) -> Result<Self> {
         let start = || -> DfResult<Running> {
-            let plan = physical_plan_from_bytes_with_extension_codec(plan, &context, &Codec)?;
+            let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &Codec, &Codec)?;
             let plan = fragment_here(plan, site)?;
             let context = at_site(&context, site.at_moment(&plan));
             let rows = counted::rows_of(plan.clone(), context)?;

@@ -8,7 +8,7 @@ use crate::engine::types::value_of;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Between, BinaryExpr, Expr, Operator};
-use model::{BucketId, Distribution, Table, Value};
+use model::{BucketId, Distribution, Table, Value, ValueSet};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,7 @@ pub fn access(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> Access
     }
     if let Distribution::Sharded { key, tier } = &table.distribution {
         let count = schema.bucket_count(tier).unwrap_or(1);
-        access.buckets = buckets(key, &known, count);
+        access.buckets = buckets(table, key, &known, count).or_else(|| tiers(table, key, &known));
         for range in &mut access.ranges {
             range.bucket = bucket_of_range(table, access.index, key, range, count);
         }
@@ -293,7 +293,7 @@ fn extent(constraint: &Constraint) -> Ends {
 }
 
 /// The buckets of all combinations of sharding key values; None when some column is not pinned.
-fn buckets(key: &[usize], known: &BTreeMap<usize, Constraint>, count: u32) -> Option<Vec<BucketRange>> {
+fn buckets(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>, count: u32) -> Option<Vec<BucketRange>> {
     let mut keys: Vec<Vec<&Value>> = vec![Vec::new()];
     for column in key {
         let values = known.get(column)?.values.as_ref()?;
@@ -303,11 +303,27 @@ fn buckets(key: &[usize], known: &BTreeMap<usize, Constraint>, count: u32) -> Op
         keys =
             keys.iter().flat_map(|prefix| values.iter().map(|value| [prefix.as_slice(), &[value]].concat())).collect();
     }
-    let found: Option<BTreeSet<BucketId>> = keys
-        .into_iter()
-        .map(|key| sharding::hash_values(key).ok().map(|hash| sharding::bucket_of(hash, count)))
-        .collect();
+    let found: Option<BTreeSet<BucketId>> =
+        keys.into_iter().map(|key| sharding::bucket_of_key(table, count, &key).ok()).collect();
     Some(merge(found?))
+}
+
+/// The buckets of the tiers that the table's rules leave; None when nothing is known of their column.
+fn tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> Option<Vec<BucketRange>> {
+    use std::ops::Bound::{Excluded, Included, Unbounded};
+    let tiering = table.location.present.as_ref().filter(|tiering| !tiering.rules.is_empty())?;
+    let Constraint { values, lower, upper } = known.get(key.get(tiering.part)?)?.clone();
+    let bound = |bound: Option<(Value, bool)>| {
+        bound.map_or(Unbounded, |(value, is_in)| if is_in { Included(value) } else { Excluded(value) })
+    };
+    let values = values.map_or_else(|| ValueSet::Range(bound(lower), bound(upper)), ValueSet::List);
+    Some(
+        tiering
+            .tiers_of(&values)
+            .iter()
+            .map(|tier| BucketRange::new(tier.offset + 1, tier.offset + tier.count))
+            .collect(),
+    )
 }
 
 /// Neighbouring buckets as one range.
@@ -332,7 +348,7 @@ pub fn bucket_of_range(table: &Table, index: u32, key: &[usize], range: &KeyRang
         compare(low, high).is_eq().then_some(low)
     };
     let values: Option<Vec<&Value>> = key.iter().map(value).collect();
-    Some(sharding::bucket_of(sharding::hash_values(values?).ok()?, count))
+    sharding::bucket_of_key(table, count, &values?).ok()
 }
 
 /// The key columns of an index; 0 is the primary one.

@@ -251,11 +251,9 @@ impl PointPlan {
             bound.items.extend_from_slice(&bound.scratch);
             return Ok(0);
         }
-        let mut hasher = sharding::KeyHasher::default();
-        for &place in &self.layout.sharding_in_key {
-            hasher.push_raw(&mut Reader::new(&bound.scratch[bound.parts[place]..]))?;
-        }
-        let bucket = sharding::bucket_of(hasher.finish(), writer.bucket_count);
+        let bucket = writer.bucket_of_parts(|part| {
+            Ok(Reader::new(&bound.scratch[bound.parts[self.layout.sharding_in_key[part]]..]))
+        })?;
         msgpack::write_array_len(&mut bound.items, parts + 1);
         msgpack::write_uint(&mut bound.items, bucket.into());
         bound.items.extend_from_slice(&bound.scratch);

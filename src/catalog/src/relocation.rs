@@ -1,0 +1,398 @@
+//! Rows on their way to another tier: SET TIER, ADD RULE and DROP RULE.
+//!
+//! ```text
+//! Copying     each source sends the rows that leave, and their changes; it says when it has caught up
+//! Sealing     all have: they stop serving the tables, send the rest, and say so; one that waits too long reopens
+//! Switched    all have said so: the tables have their new tiers, and the sources delete what has left
+//! Cancelled   the destinations delete what has come
+//! ```
+//!
+//! What a source says counts for its tenure only. Buckets of the tiers that take part stay where they are meanwhile.
+
+use crate::apply::{Change, Changes, conflict};
+use crate::state::State;
+use model::error::missing;
+use model::table::{TASK_ROWS, check_name};
+use model::{
+    Code, Distribution, Error, ReplicasetName, Result, Rule, Table, TierName, Tiering, TieringChange, ValueSet,
+};
+use serde::{Deserialize, Serialize};
+use sharding::Tenure;
+use std::collections::{BTreeMap, BTreeSet};
+
+const RULES_MAX: usize = 100;
+const VALUES_MAX: usize = 1_000;
+/// Cancelled relocations that are remembered, for statements that wait for them.
+const CANCELLED_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    Copying,
+    Sealing,
+    Switched,
+    Cancelled,
+}
+
+/// The one relocation that is under way.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Relocation {
+    /// The catalog version that it began with.
+    pub id: u64,
+    pub statement: String,
+    pub tables: Vec<String>,
+    pub from: BTreeSet<TierName>,
+    pub to: BTreeSet<TierName>,
+    pub phase: Phase,
+    /// How often the tables were sealed in vain.
+    pub round: u32,
+    /// The replicasets that have done their part of the phase.
+    pub done: BTreeMap<ReplicasetName, Tenure>,
+}
+
+/// Where a relocation stands: its id, round and phase.
+pub type Stage = (u64, u32, Phase);
+
+impl Relocation {
+    pub fn stage(&self) -> Stage {
+        (self.id, self.round, self.phase)
+    }
+
+    /// Whether rows are still served where they were, and may leave.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self.phase, Phase::Copying | Phase::Sealing)
+    }
+
+    pub fn involves(&self, tier: &TierName) -> bool {
+        self.from.contains(tier) || self.to.contains(tier)
+    }
+}
+
+/// What is written on rows that travel: each side's replicaset with its master, and a number that grows within the sender's
+/// tenure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    pub relocation: u64,
+    pub from: (ReplicasetName, Tenure),
+    pub to: (ReplicasetName, Tenure),
+    pub number: u64,
+}
+
+/// Keeps a destination from storing rows that come late, over newer ones or after the end.
+#[derive(Debug, Default)]
+pub struct Gate(BTreeMap<ReplicasetName, (Tenure, u64)>);
+
+impl Gate {
+    /// Errors: `Conflict`.
+    pub fn admit(&mut self, state: &State, envelope: &Envelope) -> Result<()> {
+        let Envelope { relocation, from, to, number } = envelope;
+        let is_present =
+            |(replicaset, tenure): &(_, Tenure)| state.topology.tenure(replicaset).as_ref() == Some(tenure);
+        let is_wanted =
+            state.placement.relocation.as_ref().is_some_and(|one| one.id == *relocation && one.is_undecided());
+        let is_overtaken = self.0.get(&from.0).is_some_and(|(tenure, last)| *tenure == from.1 && last >= number);
+        if !is_wanted || !is_present(from) || !is_present(to) || is_overtaken {
+            return Err(conflict("the rows were sent before a change".into()));
+        }
+        self.0.insert(from.0.clone(), (from.1.clone(), *number));
+        Ok(())
+    }
+}
+
+impl State {
+    /// A sharded table's tiering. Errors: `InvalidStatement` for a global one.
+    pub fn tiering(&self, table: &Table) -> Result<Tiering> {
+        match (&table.location.present, &table.distribution) {
+            (Some(present), _) => Ok(Tiering::clone(present)),
+            (None, Distribution::Sharded { tier, .. }) => Ok(Tiering::new(self.topology.tier(tier)?.buckets())),
+            (None, Distribution::Global) => Err(Error::new(
+                Code::InvalidStatement,
+                format!("table \"{}\" is global: it lies in all tiers", table.name),
+            )),
+        }
+    }
+
+    /// The replicasets that own buckets of these tiers.
+    pub fn owners_in(&self, tiers: &BTreeSet<TierName>) -> BTreeSet<&ReplicasetName> {
+        let maps = tiers.iter().filter_map(|tier| self.placement.map(tier));
+        maps.flat_map(|map| map.ranges()).map(|range| &range.replicaset).collect()
+    }
+
+    /// The replicasets that have yet to do their part of the relocation's phase.
+    pub fn awaited(&self, relocation: &Relocation) -> BTreeSet<&ReplicasetName> {
+        let mut awaited =
+            self.owners_in(if relocation.phase == Phase::Cancelled { &relocation.to } else { &relocation.from });
+        awaited.retain(|name| match relocation.done.get(*name) {
+            Some(tenure) => relocation.is_undecided() && self.topology.tenure(name).as_ref() != Some(tenure),
+            None => true,
+        });
+        awaited
+    }
+
+    /// Whether a relocation keeps the buckets of a replicaset where they are.
+    pub fn is_relocating(&self, tier: &TierName, replicaset: &ReplicasetName) -> bool {
+        let relocation = self.placement.relocation.as_ref().filter(|relocation| relocation.involves(tier));
+        relocation.is_some_and(|relocation| relocation.is_undecided() || self.awaited(relocation).contains(replicaset))
+    }
+
+    pub(crate) fn relocate(
+        &mut self,
+        names: &[String],
+        change: &TieringChange,
+        statement: String,
+        version: u64,
+    ) -> Changes {
+        self.check_no_other_change()?;
+        let (mut from, mut to, mut tierings) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+        for name in names {
+            let table = self.schema.changeable(name)?;
+            let present = self.tiering(table)?;
+            let mut next = present.clone();
+            let (leaves, enters) = self.change_tiering(table, &mut next, change)?;
+            if leaves != enters {
+                from.insert(leaves);
+                to.insert(enters);
+            }
+            tierings.insert(name.clone(), (present, next));
+        }
+        let tables = tierings.keys().cloned().collect();
+        if from.is_empty() {
+            for (name, (_, next)) in tierings {
+                self.edit_location(&name, version, |table| table.location.present = Some(next.into()));
+            }
+            return Ok(vec![Change::Relocation]);
+        }
+        // Tasks go with their keys.
+        if let Some(tasks) = self.schema.tables.get(TASK_ROWS) {
+            tierings.insert(TASK_ROWS.into(), (self.tiering(tasks)?, self.tiering(tasks)?));
+        }
+        for (name, (present, next)) in tierings {
+            self.edit_location(&name, version, |table| {
+                (table.location.present, table.location.shadow) = (Some(present.into()), Some(next.into()));
+            });
+        }
+        let done = BTreeMap::new();
+        let relocation = Relocation { id: version, statement, tables, from, to, phase: Phase::Copying, round: 0, done };
+        let mut changes = self.abort_moves(|record| relocation.involves(&record.tier), version);
+        self.placement.make_mut().relocation = Some(relocation);
+        changes.push(Change::Relocation);
+        Ok(changes)
+    }
+
+    fn check_no_other_change(&self) -> Result<()> {
+        if let Some(other) = &self.placement.relocation {
+            let error = Error::new(Code::InUse, format!("{} is still under way", other.statement));
+            return Err(error.with_hint(
+                "wait until `picodata status` does not list it, or end it with ALTER TABLE ... CANCEL MOVE",
+            ));
+        }
+        // The receipts of a migration lie in the buckets that it has changed.
+        if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.script().is_some()) {
+            return Err(Error::new(Code::InUse, format!("the migrations of role \"{name}\" are running")));
+        }
+        match &self.schema.pending {
+            Some(pending) => Err(conflict(format!("a schema change of \"{}\" is under way", pending.change.subject()))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the tiers that rows leave and enter.
+    fn change_tiering(
+        &self,
+        table: &Table,
+        tiering: &mut Tiering,
+        change: &TieringChange,
+    ) -> Result<(TierName, TierName)> {
+        let rest = tiering.rest.tier.clone();
+        match change {
+            TieringChange::SetTier(tier) => {
+                tiering.rest = self.ready_tier(tier)?.buckets();
+                Ok((rest, tier.clone()))
+            }
+            TieringChange::AddRule { name, column, values, tier } => {
+                let position = table.require_column(column)?;
+                tiering.part = rule_part(table, tiering, position)?;
+                let values = values.typed(table.columns[position].ty)?;
+                check_rule(table, tiering, name, &values)?;
+                tiering.rules.push(Rule { name: name.clone(), values, buckets: self.ready_tier(tier)?.buckets() });
+                Ok((rest, tier.clone()))
+            }
+            TieringChange::DropRule { name, if_exists } => {
+                match tiering.rules.iter().position(|rule| rule.name == *name) {
+                    Some(at) => Ok((tiering.rules.remove(at).buckets.tier, rest)),
+                    None if *if_exists => Ok((rest.clone(), rest)),
+                    None => {
+                        let names = tiering.rules.iter().map(|rule| rule.name.as_str());
+                        Err(missing(
+                            Code::InvalidStatement,
+                            &format!("rule of table \"{}\" named", table.name),
+                            name,
+                            names,
+                        ))
+                    }
+                }
+            }
+        }
+    }
+
+    fn edit_location(&mut self, name: &str, version: u64, edit: impl FnOnce(&mut Table)) {
+        let schema = self.schema.make_mut();
+        schema.version = version;
+        schema.edit(name, version, |table| {
+            let (first, last) = table.location.alike;
+            table.location.alike = (if last == table.version { first } else { table.version }, version);
+            edit(table);
+        });
+    }
+
+    fn edit_relocating(&mut self, version: u64, edit: impl Fn(&mut Table)) {
+        let names: Vec<_> =
+            self.schema.tables.values().filter(|table| table.is_relocating()).map(|t| t.name.clone()).collect();
+        names.iter().for_each(|name| self.edit_location(name, version, &edit));
+    }
+
+    pub(crate) fn cancel_relocation(&mut self, tables: &[String], version: u64) -> Changes {
+        let relocation = self.placement.relocation.as_ref();
+        for name in tables {
+            if !self.schema.table(name)?.is_relocating() || relocation.is_none_or(|one| one.phase == Phase::Switched) {
+                let error = Error::new(Code::InvalidStatement, format!("no rows of table \"{name}\" are on their way"));
+                return Err(error.with_hint("rows that have arrived go back with SET TIER, ADD RULE or DROP RULE"));
+            }
+        }
+        self.give_relocation_up(version);
+        Ok(vec![Change::Relocation])
+    }
+
+    /// Cancels a relocation that is undecided, and ends one that nobody is left to finish.
+    pub(crate) fn give_relocation_up(&mut self, version: u64) {
+        let placement = self.placement.make_mut();
+        if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_undecided()) {
+            (relocation.phase, relocation.done) = (Phase::Cancelled, BTreeMap::new());
+            placement.cancelled.insert(0, relocation.id);
+            placement.cancelled.truncate(CANCELLED_MAX);
+        }
+        self.advance_relocation(version);
+    }
+
+    fn relocation_at(&mut self, stage: Stage) -> Result<&mut Relocation> {
+        let relocation = self.placement.make_mut().relocation.as_mut().filter(|relocation| relocation.stage() == stage);
+        relocation.ok_or_else(|| conflict(format!("relocation {} has gone on", stage.0)))
+    }
+
+    pub(crate) fn relocation_done(
+        &mut self,
+        stage: Stage,
+        replicaset: &ReplicasetName,
+        tenure: &Tenure,
+        version: u64,
+    ) -> Changes {
+        if self.topology.tenure(replicaset).as_ref() != Some(tenure) {
+            return Err(conflict(format!("{tenure} is not the master of \"{replicaset}\" any more")));
+        }
+        self.relocation_at(stage)?.done.insert(replicaset.clone(), tenure.clone());
+        self.advance_relocation(version);
+        Ok(vec![Change::Relocation])
+    }
+
+    pub(crate) fn reopen_relocation(&mut self, id: u64, round: u32) -> Changes {
+        let relocation = self.relocation_at((id, round, Phase::Sealing))?;
+        (relocation.phase, relocation.round, relocation.done) =
+            (Phase::Copying, round.saturating_add(1), BTreeMap::new());
+        Ok(vec![Change::Relocation])
+    }
+
+    /// Begins the next phase if nobody is awaited.
+    fn advance_relocation(&mut self, version: u64) {
+        let Some(relocation) = self.placement.relocation.clone().filter(|one| self.awaited(one).is_empty()) else {
+            return;
+        };
+        let next = match relocation.phase {
+            Phase::Copying => Some(Phase::Sealing),
+            Phase::Sealing => {
+                self.edit_relocating(version, |table| switch(table, version));
+                self.placement.make_mut().switched = version;
+                Some(Phase::Switched)
+            }
+            Phase::Switched | Phase::Cancelled => {
+                self.edit_relocating(version, |table| table.location.shadow = None);
+                None
+            }
+        };
+        self.placement.make_mut().relocation =
+            next.map(|phase| Relocation { phase, done: BTreeMap::new(), ..relocation });
+    }
+
+    /// What the author of a change of these tables should know, which has led from this state to another.
+    pub fn relocation_warnings(&self, after: &State, tables: &[String], change: &TieringChange) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for table in tables.iter().filter_map(|name| self.schema.tables.get(name)) {
+            let Some(next) = after.schema.tables.get(&table.name).and_then(|after| after.location.shadow.as_ref())
+            else {
+                continue;
+            };
+            let is_parted = |other: &&Table| {
+                let stays_with_it = || self.tiering(other).is_ok_and(|its| its.is_like(next));
+                !tables.contains(&other.name)
+                    && other.is_tiered_like(table)
+                    && other.is_keyed_like(table)
+                    && !stays_with_it()
+            };
+            let parted: Vec<&str> =
+                self.schema.public_tables().filter(is_parted).map(|other| other.name.as_str()).collect();
+            if !parted.is_empty() {
+                warnings.push(format!(
+                    "{} is parted from {}: rows with equal keys share no replicaset and no transaction unless all move alike",
+                    table.name,
+                    parted.join(", ")
+                ));
+            }
+            if let (TieringChange::AddRule { column, .. }, Some([_])) = (change, table.sharding_key()) {
+                let name = &table.name;
+                warnings.push(format!(
+                    "{column} is the whole sharding key of {name}: each value is one bucket, on one replicaset"
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn switch(table: &mut Table, version: u64) {
+    let location = &mut table.location;
+    std::mem::swap(&mut location.present, &mut location.shadow);
+    location.switched = version;
+    if let (Distribution::Sharded { tier, .. }, Some(present)) = (&mut table.distribution, &location.present) {
+        tier.clone_from(&present.rest.tier);
+    }
+}
+
+/// The place in the sharding key of the column of a new rule.
+fn rule_part(table: &Table, tiering: &Tiering, column: usize) -> Result<usize> {
+    let (key, name) = (table.sharding_key().unwrap_or_default(), |at: &usize| table.columns[*at].name.as_str());
+    let Some(part) = key.iter().position(|at| *at == column) else {
+        let message = format!("column \"{}\" is not in the sharding key of table \"{}\"", name(&column), table.name);
+        let hint = format!("a rule names one of: {}", key.iter().map(name).collect::<Vec<_>>().join(", "));
+        return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
+    };
+    match tiering.rules.first().filter(|_| tiering.part != part) {
+        Some(other) => Err(overlap(table, other).with_hint("all rules of a table name the same column")),
+        None => Ok(part),
+    }
+}
+
+fn overlap(table: &Table, other: &Rule) -> Error {
+    Error::new(Code::InvalidStatement, format!("the rule overlaps rule \"{}\" of table \"{}\"", other.name, table.name))
+}
+
+fn check_rule(table: &Table, tiering: &Tiering, name: &str, values: &ValueSet) -> Result<()> {
+    check_name("rule", name)?;
+    if tiering.rules.iter().any(|rule| rule.name == name) {
+        return Err(Error::new(Code::AlreadyExists, format!("table \"{}\" has a rule \"{name}\" already", table.name)));
+    }
+    if tiering.rules.len() >= RULES_MAX || matches!(values, ValueSet::List(values) if values.len() > VALUES_MAX) {
+        return Err(Error::new(
+            Code::LimitExceeded,
+            format!("a table has up to {RULES_MAX} rules of up to {VALUES_MAX} values"),
+        ));
+    }
+    tiering.rules.iter().find(|rule| rule.values.overlaps(values)).map_or(Ok(()), |other| Err(overlap(table, other)))
+}

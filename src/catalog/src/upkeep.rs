@@ -1,0 +1,133 @@
+//! The steps by which operators, the governor and masters bring instances and rows to where they belong.
+
+use crate::apply::{Change, Changes, conflict};
+use crate::placement::MoveId;
+use crate::relocation::Stage;
+use crate::state::State;
+use crate::topology::WEIGHT_DEFAULT;
+use model::{InstanceName, ReplicasetName, TierName};
+use serde::{Deserialize, Serialize};
+use sharding::{BucketRange, Tenure};
+use std::collections::BTreeSet;
+use std::fmt;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Upkeep {
+    /// The instances leave, if all of them can.
+    Expel(BTreeSet<InstanceName>),
+    /// They stay after all.
+    Retain(BTreeSet<InstanceName>),
+    /// The weight follows the memory again.
+    ResetWeight(ReplicasetName),
+    /// A switchover that the governor does not undo.
+    ChooseMaster { replicaset: ReplicasetName, master: InstanceName },
+    /// An instance's `memtx_memory`.
+    SetMemory { instance: InstanceName, bytes: u64 },
+    /// The instance discards its rows and joins that replicaset, or any that lacks a member.
+    Transfer { instance: InstanceName, to: Option<ReplicasetName> },
+    /// Two moves, each to the owner of the other's buckets.
+    Exchange { tier: TierName, sides: [(BucketRange, ReplicasetName); 2] },
+    /// Aborts a move that takes too long; the tier's next ones have half its buckets.
+    Halve(MoveId),
+    /// The tier is as even as it gets.
+    Balanced(TierName),
+    /// A dropped tier holds nothing any more: its buckets go.
+    Abandon(TierName),
+    /// A master has done its part of a relocation's phase.
+    PhaseDone { stage: Stage, replicaset: ReplicasetName, tenure: Tenure },
+    /// The sealed tables of a relocation are served again.
+    Reopen { id: u64, round: u32 },
+}
+
+impl Upkeep {
+    /// Whether an operator asks for it.
+    pub(crate) fn is_request(&self) -> bool {
+        matches!(self, Self::Expel(_) | Self::Retain(_) | Self::ResetWeight(_) | Self::ChooseMaster { .. })
+    }
+}
+
+impl fmt::Display for Upkeep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Expel(instances) => write!(f, "expel {}", crate::display::list(instances)),
+            Self::Retain(instances) => write!(f, "do not expel {}", crate::display::list(instances)),
+            Self::ResetWeight(replicaset) => write!(f, "the weight of {replicaset} follows its memory"),
+            Self::ChooseMaster { replicaset, master } => write!(f, "{replicaset} is to be handed over to {master}"),
+            Self::SetMemory { instance, bytes } => write!(f, "{instance} has {} MiB", bytes >> 20),
+            Self::Transfer { instance, to: Some(to) } => write!(f, "{instance} goes to {to}"),
+            Self::Transfer { instance, to: None } => write!(f, "{instance} is set free"),
+            Self::Exchange { sides: [(a, of_a), (b, of_b)], .. } => {
+                write!(f, "exchange {a} of {of_a} for {b} of {of_b}")
+            }
+            Self::Halve(id) => write!(f, "move {id} takes too long: go on with half as many buckets"),
+            Self::Balanced(tier) => write!(f, "tier {tier} is balanced"),
+            Self::Abandon(tier) => write!(f, "the buckets of tier {tier} go"),
+            Self::PhaseDone { stage: (id, _, phase), replicaset, .. } => {
+                write!(f, "relocation {id}, {phase:?}: {replicaset} is done")
+            }
+            Self::Reopen { id, .. } => write!(f, "relocation {id} opens its tables again"),
+        }
+    }
+}
+
+impl State {
+    pub(crate) fn keep_up(&mut self, step: &Upkeep, version: u64) -> Changes {
+        match step {
+            Upkeep::Expel(instances) => self.expel_all(instances, version),
+            Upkeep::Retain(instances) => self.retain_all(instances, version),
+            Upkeep::ResetWeight(name) => self.set_weight(name, (WEIGHT_DEFAULT, false), version),
+            Upkeep::ChooseMaster { replicaset, master } => {
+                self.hand_over(replicaset, master, version)?;
+                self.topology
+                    .make_mut()
+                    .edit_replicaset(replicaset, version, |record| record.chosen = Some(master.clone()));
+                Ok(vec![Change::Replicaset(replicaset.clone())])
+            }
+            Upkeep::SetMemory { instance, bytes } => {
+                // Its version stays: masters' promises and leases that name it still hold.
+                let unchanged = self.topology.instance(instance)?.version;
+                self.topology
+                    .make_mut()
+                    .edit_instance(instance, unchanged, |record| record.memory_bytes = Some(*bytes));
+                Ok(vec![Change::Instance(instance.clone())])
+            }
+            Upkeep::Transfer { instance, to } => self.transfer(instance, to.as_ref(), version),
+            Upkeep::Exchange { tier, sides: [(a, of_a), (b, of_b)] } => {
+                let mut after = self.clone();
+                let changes = [
+                    after.move_start(tier, *a, (of_a, of_b), version)?,
+                    after.move_start(tier, *b, (of_b, of_a), version)?,
+                ];
+                after.placement.make_mut().balancing.clone_from(&self.placement.balancing);
+                *self = after;
+                Ok(changes.concat())
+            }
+            Upkeep::Halve(id) => {
+                let record = self.copying(*id)?.clone();
+                self.placement.make_mut().balancing.insert(record.tier, record.buckets.count().div_ceil(2));
+                self.move_abort(*id, version)
+            }
+            Upkeep::Balanced(tier) => Ok(self
+                .placement
+                .make_mut()
+                .balancing
+                .remove(tier)
+                .map(|_| Change::Tier(tier.clone()))
+                .into_iter()
+                .collect()),
+            Upkeep::Abandon(tier) if self.topology.tier(tier)?.is_dropped => {
+                let placement = self.placement.make_mut();
+                placement.maps.remove(tier);
+                placement.balancing.remove(tier);
+                placement.moves.retain(|_, record| record.tier != *tier);
+                placement.version = version;
+                Ok(vec![Change::Buckets(tier.clone())])
+            }
+            Upkeep::Abandon(tier) => Err(conflict(format!("tier \"{tier}\" is not dropped"))),
+            Upkeep::PhaseDone { stage, replicaset, tenure } => {
+                self.relocation_done(*stage, replicaset, tenure, version)
+            }
+            Upkeep::Reopen { id, round } => self.reopen_relocation(*id, *round),
+        }
+    }
+}

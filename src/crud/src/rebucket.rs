@@ -1,0 +1,107 @@
+//! Tuples, keys and operations whose rows have changed their tier: the same bytes behind another bucket.
+
+use crate::layout::Layout;
+use crate::row::{RowWriter, bucket_of_stored};
+use crate::wire::{self, Op, Verb};
+use model::msgpack::{Reader, write_array_len, write_uint};
+use model::{BucketId, Error, Result, TierBuckets, Tiering, Value};
+
+/// The fields of a stored tuple or key behind its bucket, and how many there are with it.
+fn columns(stored: &[u8]) -> Result<(Reader<'_>, usize)> {
+    let mut reader = Reader::new(stored);
+    let len = reader.array_len()?;
+    reader.skip().map(|()| (reader, len))
+}
+
+/// Finds each part of the sharding key among columns, by its place.
+pub(crate) fn parts<'a>(columns: Reader<'a>, places: &'a [usize]) -> impl Fn(usize) -> Result<Reader<'a>> {
+    move |part| {
+        let mut at = columns;
+        (0..places[part]).try_for_each(|_| at.skip()).map(|()| at)
+    }
+}
+
+/// Appends a stored tuple or key with another bucket.
+///
+/// Errors: `Argument` for broken bytes.
+pub fn write_with_bucket(stored: &[u8], bucket: BucketId, out: &mut Vec<u8>) -> Result<()> {
+    let (columns, len) = columns(stored)?;
+    write_array_len(out, len);
+    write_uint(out, bucket.into());
+    out.extend_from_slice(columns.rest());
+    Ok(())
+}
+
+impl Layout {
+    /// The hash of a sharding key; `part` finds each of its stored values.
+    #[inline]
+    pub(crate) fn hash<'a>(&self, part: impl Fn(usize) -> Result<Reader<'a>>) -> Result<u64> {
+        let mut hasher = sharding::KeyHasher::default();
+        (0..self.sharding.len()).try_for_each(|at| hasher.push_raw(&mut part(at)?)).map(|()| hasher.finish())
+    }
+
+    /// Its tier by a tiering of this table.
+    pub(crate) fn tier<'a, 't>(
+        &self,
+        tiering: &'t Tiering,
+        part: impl Fn(usize) -> Result<Reader<'a>>,
+    ) -> Result<&'t TierBuckets> {
+        let Some(column) = self.sharding.get(tiering.part).filter(|_| !tiering.rules.is_empty()) else {
+            return Ok(&tiering.rest);
+        };
+        Ok(tiering.tier_of(&Value::read_stored(&mut part(tiering.part)?, self.cells[*column].ty)?))
+    }
+
+    /// The bucket of a stored tuple by a tiering of this table.
+    ///
+    /// Errors: `Argument` for broken bytes.
+    pub fn bucket_by(&self, tiering: &Tiering, tuple: &[u8]) -> Result<BucketId> {
+        let part = parts(columns(tuple)?.0, &self.sharding);
+        Ok(sharding::bucket_in(self.tier(tiering, &part)?, self.hash(&part)?))
+    }
+
+    /// Whether a stored tuple lies in another tier than its row: a relocation has sent it ahead, or left it behind.
+    pub fn is_out_of_tier(&self, tuple: &[u8]) -> bool {
+        let is_in_tier = |tiering| -> Result<bool> {
+            Ok(self.tier(tiering, parts(columns(tuple)?.0, &self.sharding))?.contains(bucket_of_stored(tuple)?))
+        };
+        self.table.location.present.as_deref().is_some_and(|tiering| is_in_tier(tiering) == Ok(false))
+    }
+}
+
+impl RowWriter<'_> {
+    /// Consumes the objects of a verb on one row, and appends them with the bucket that the row has now.
+    ///
+    /// Errors: `Argument` for broken bytes.
+    pub fn rebucket(&self, verb: Verb, mut objects: Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
+        let (places, count) = match verb {
+            Verb::Get | Verb::Update | Verb::Delete => (&self.layout.sharding_in_key, 1),
+            Verb::Insert | Verb::InsertAbsent | Verb::InsertOrSkip | Verb::Replace => (&self.layout.sharding, 1),
+            Verb::Upsert => (&self.layout.sharding, 2),
+            Verb::Rows | Verb::Upserts | Verb::Changes | Verb::Transaction => {
+                return Err(Error::internal("not one row"));
+            }
+        };
+        let bucket = self.bucket_of_parts(parts(columns(objects.rest())?.0, places))?;
+        (0..count).try_for_each(|_| write_with_bucket(objects.raw()?, bucket, out))?;
+        out.extend_from_slice(objects.rest());
+        Ok(bucket)
+    }
+
+    /// The same for a whole operation, which becomes one for this version of the table.
+    pub fn rebucket_operation(&self, operation: &[u8]) -> Result<(BucketId, Vec<u8>)> {
+        let (op, mut out) = (Op::read(&mut Reader::new(operation))?, Vec::with_capacity(operation.len() + 16));
+        let objects = Reader::new(operation).array_len()?.saturating_sub(4);
+        wire::write_op_head(&mut out, op.verb, op.flags, &self.layout.table, objects);
+        Ok((self.rebucket(op.verb, op.payload, &mut out)?, out))
+    }
+
+    /// The same for an element of `Verb::Changes`.
+    pub fn rebucket_change(&self, change: &[u8]) -> Result<(BucketId, Vec<u8>)> {
+        let mut reader = Reader::new(change);
+        reader.array_len()?;
+        let verb = wire::read_verb(&mut reader)?;
+        let mut out = change[..change.len() - reader.rest().len()].to_vec();
+        Ok((self.rebucket(verb, reader, &mut out)?, out))
+    }
+}

@@ -1,0 +1,216 @@
+//! One tier as balancing sees it: who is to have how much, who has what, and which buckets should move.
+
+use crate::View;
+use crate::arrangement::Arrangement;
+use catalog::{Move, Replicaset, ReplicasetState, Tier};
+use model::ReplicasetName;
+use sharding::balance::{self, Route, Share};
+use sharding::fullness::{BEGIN, EMPTY_BYTES, END, Holder, Piece, Scales};
+use sharding::sizes::{Grid, Size};
+use sharding::{BucketMap, BucketRange, MovePhase};
+use std::collections::BTreeMap;
+
+/// The share of `memtx_memory` up to which moves fill a replicaset.
+pub const FILL_PERCENT: u64 = 85;
+/// A move ends with the piece that brings it to this size.
+const MOVE_BYTES: u64 = 64 << 20;
+/// Rounds that a forecast looks ahead.
+const ROUNDS_MAX: usize = 8;
+
+pub struct Balance<'a> {
+    view: &'a View<'a>,
+    tier: &'a Tier,
+    pub map: &'a BucketMap,
+    /// The holders of `scales`, in the order of their names.
+    pub replicasets: Vec<&'a Replicaset>,
+    /// As it is when the running moves are through.
+    pub scales: Scales,
+    /// All moves of the tier that have a record.
+    pub moves: Vec<&'a Move>,
+}
+
+impl<'a> Balance<'a> {
+    /// None while the tier has no buckets.
+    pub fn of(view: &'a View<'a>, tier: &'a Tier) -> Option<Self> {
+        let state = view.state;
+        let map = state.placement.map(&tier.name)?;
+        let replicasets = state.topology.replicasets_of(&tier.name).collect();
+        let moves = state.placement.moves.values().filter(|record| record.tier == tier.name).collect();
+        let mut balance = Self { view, tier, map, replicasets, moves, scales: Scales::new(vec![], vec![]) };
+        let (pieces, is_measured) = balance.pieces();
+        let holder = |((replicaset, weight), is_measured): ((&&Replicaset, f64), bool)| {
+            let name = &replicaset.name;
+            let other_bytes =
+                view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
+            let room = state.topology.memory_of(name).map_or(u64::MAX, |bytes| bytes / 100 * FILL_PERCENT);
+            let is_able = view.live_master(name).is_some() && is_measured && !state.is_relocating(&tier.name, name);
+            Holder { weight, room: room.saturating_sub(other_bytes), is_able }
+        };
+        let holders = balance.replicasets.iter().zip(balance.weights(&pieces)).zip(is_measured).map(holder).collect();
+        balance.scales = Scales::new(holders, pieces);
+        Some(balance)
+    }
+
+    pub fn position(&self, name: &ReplicasetName) -> Option<usize> {
+        self.replicasets.binary_search_by(|replicaset| replicaset.name.cmp(name)).ok()
+    }
+
+    /// The moves in these phases.
+    pub fn running(&self, phases: &[MovePhase]) -> Vec<Route> {
+        let route =
+            |record: &&Move| Route { buckets: record.buckets, from: record.from.clone(), to: record.to.clone() };
+        self.moves.iter().filter(|record| phases.contains(&record.phase)).map(route).collect()
+    }
+
+    /// Whether there is nothing to copy: no table, and no task.
+    pub fn has_no_tables(&self) -> bool {
+        !self.view.state.schema.tables.values().any(|table| table.tiers().contains(&&self.tier.name))
+    }
+
+    /// The size and the load of some buckets, cell by cell, where they are known.
+    fn cells(&self, range: BucketRange) -> impl Iterator<Item = (BucketRange, Option<(Size, u32)>)> {
+        let (grid, cells) = (Grid::new(self.map.buckets()), self.view.survey.tiers.get(&self.tier.name));
+        grid.split(range).map(move |(cell, part)| {
+            let known = cells.and_then(|cells| *cells.known.get(cell)?);
+            (part, known.map(|(size, load)| (size.scaled(part.count(), grid.buckets_of(cell).count()), load)))
+        })
+    }
+
+    pub fn bytes_of(&self, buckets: BucketRange) -> u64 {
+        self.cells(buckets).filter_map(|(_, known)| Some(known?.0.total())).sum()
+    }
+
+    /// The bytes that a replicaset owns now.
+    pub fn bytes_at(&self, replicaset: &ReplicasetName) -> u64 {
+        self.map.owned_by(replicaset).map(|range| self.bytes_of(range.buckets)).sum()
+    }
+
+    /// All pieces, and for each replicaset whether the sizes of its own are known.
+    fn pieces(&self) -> (Vec<Piece>, Vec<bool>) {
+        let needs_sizes = self.view.state.has_tiers() && !self.has_no_tables();
+        let width = u64::from(Grid::new(self.map.buckets()).buckets_of(0).count());
+        let (mut pieces, mut is_measured) = (Vec::new(), vec![true; self.replicasets.len()]);
+        for range in balance::projected(self.map, &self.running(&[MovePhase::Copying])).ranges() {
+            let Some(owner) = self.position(&range.replicaset) else { continue };
+            let moving: Vec<BucketRange> =
+                self.moves.iter().map(|m| m.buckets).filter(|m| m.overlaps(range.buckets)).collect();
+            for (buckets, known) in self.cells(range.buckets) {
+                is_measured[owner] &= known.is_some() || !needs_sizes;
+                let (size, load) = known.unwrap_or_default();
+                let bytes = size.total().max((EMPTY_BYTES * u64::from(buckets.count())).div_ceil(width));
+                let is_pinned = moving.iter().any(|moving| moving.overlaps(buckets));
+                pieces.push(Piece { buckets, owner, bytes, memory: size.memory, load: load.into(), is_pinned });
+            }
+        }
+        (pieces, is_measured)
+    }
+
+    /// A replicaset that is not complete, or whose members may be wanted elsewhere, gets no first share unless there is no
+    /// other. Weights that nobody set are in proportion to memory, and 1 on average. Being offline changes no weight.
+    fn weights(&self, pieces: &[Piece]) -> Vec<f64> {
+        let (state, topology) = (self.view.state, &self.view.state.topology);
+        let mut owns = vec![false; self.replicasets.len()];
+        pieces.iter().for_each(|piece| owns[piece.owner] = true);
+        let is_arranged = std::cell::LazyCell::new(|| Arrangement::of(self.view, self.tier).is_at_rest());
+        let is_settled = |at: &usize| match self.replicasets[*at] {
+            _ if owns[*at] => true,
+            new if state.has_tiers() => topology.is_complete(new) && *is_arranged,
+            new => new.state == ReplicasetState::Ready,
+        };
+        let stays = |of: &Replicaset| !topology.is_draining(&of.name) && of.weight > 0 && of.master_term > 0;
+        let mut sharing: Vec<usize> = (0..owns.len()).filter(|at| stays(self.replicasets[*at])).collect();
+        if sharing.iter().any(is_settled) {
+            sharing.retain(is_settled);
+        }
+        let memory = |of: &Replicaset| topology.memory_of(&of.name).filter(|_| !of.has_own_weight());
+        let memories: BTreeMap<usize, u64> =
+            sharing.iter().filter_map(|at| Some((*at, memory(self.replicasets[*at])?))).collect();
+        let mean = memories.values().sum::<u64>() as f64 / memories.len() as f64;
+        let mut weights = vec![0.0; owns.len()];
+        for at in sharing {
+            weights[at] = memories.get(&at).map_or(self.replicasets[at].weight.into(), |bytes| *bytes as f64 / mean);
+        }
+        weights
+    }
+
+    /// The holders that have buckets or should have some.
+    pub fn parties(&self) -> impl Iterator<Item = usize> {
+        (0..self.replicasets.len()).filter(|at| self.scales.holders[*at].weight > 0.0 || self.scales.bytes[*at] > 0)
+    }
+
+    /// Whether buckets are counted instead of weighed: all are next to empty, or older builds tell no sizes.
+    fn is_by_count(&self) -> bool {
+        let Scales { holders, pieces, .. } = &self.scales;
+        let is_fit = |at: usize| holders[at].is_able && self.scales.memory[at] < holders[at].room;
+        !self.view.state.has_tiers()
+            || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.parties().all(is_fit)
+    }
+
+    /// Whether moves have begun, or somebody has to get a first share or to lose its last.
+    pub fn is_under_way(&self) -> bool {
+        let is_due = |at: usize| self.scales.holders[at].weight == 0.0 || self.scales.bytes[at] == 0;
+        self.view.state.placement.balancing.contains_key(&self.tier.name)
+            || self.parties().any(|at| self.scales.holders[at].is_able && is_due(at))
+    }
+
+    /// Whether an imbalance may pass by itself: a bulk load reaches one master after the other.
+    pub fn is_in_flux(&self) -> bool {
+        let is_steady = self.view.survey.tiers.get(&self.tier.name).is_some_and(|cells| cells.is_steady);
+        !is_steady && !self.is_by_count() && !self.is_under_way()
+    }
+
+    /// The moves that are due, in ranges of about `buckets_max` at most.
+    pub fn routes(&self, buckets_max: u32) -> Vec<Route> {
+        self.look_ahead(1, buckets_max).0
+    }
+
+    /// All moves that are still to begin, and the tier after them.
+    pub fn forecast(&self) -> (Vec<Route>, Scales) {
+        self.look_ahead(ROUNDS_MAX, u32::MAX)
+    }
+
+    fn look_ahead(&self, rounds: usize, buckets_max: u32) -> (Vec<Route>, Scales) {
+        let mut after = self.scales.clone();
+        if self.is_by_count() {
+            let routes = self.routes_by_count();
+            for (route, to) in routes.iter().filter_map(|route| Some((route, self.position(&route.to)?))) {
+                let behind = |bucket| self.scales.pieces.partition_point(|piece| piece.buckets.first <= bucket);
+                (behind(route.buckets.first - 1)..behind(route.buckets.last)).for_each(|piece| after.shift(piece, to));
+            }
+            return (routes, after);
+        }
+        (0..rounds).find(|round| !after.round(if *round > 0 || self.is_under_way() { END } else { BEGIN }));
+        let (mut routes, mut bytes) = (Vec::<Route>::new(), 0);
+        for (piece, then) in self.scales.pieces.iter().zip(&after.pieces).rev().filter(|(a, b)| a.owner != b.owner) {
+            let (from, to) = (&self.replicasets[piece.owner].name, &self.replicasets[then.owner].name);
+            let goes_on = |last: &&mut Route| {
+                (&last.from, &last.to, last.buckets.first) == (from, to, piece.buckets.last + 1)
+                    && last.buckets.count() + piece.buckets.count() <= buckets_max
+                    && bytes < MOVE_BYTES
+            };
+            if let Some(last) = routes.last_mut().filter(goes_on) {
+                (last.buckets.first, bytes) = (piece.buckets.first, bytes + piece.bytes);
+            } else {
+                routes.push(Route { buckets: piece.buckets, from: from.clone(), to: to.clone() });
+                bytes = piece.bytes;
+            }
+        }
+        (routes, after)
+    }
+
+    fn routes_by_count(&self) -> Vec<Route> {
+        let mut counts = vec![0; self.replicasets.len()];
+        self.scales.pieces.iter().for_each(|piece| counts[piece.owner] += piece.buckets.count());
+        let share = |(at, has): (usize, u32)| {
+            (
+                self.replicasets[at].name.clone(),
+                Share { weight: (self.scales.holders[at].weight * 3_000.0).round() as u32, has },
+            )
+        };
+        let wanted = balance::wanted(self.map.bucket_count(), &counts.into_iter().enumerate().map(share).collect());
+        let mut routes = balance::routes(self.map, &self.running(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
+        // Buckets of an aborted move can not move again before its copy is deleted.
+        routes.retain(|route| !self.moves.iter().any(|other| other.buckets.overlaps(route.buckets)));
+        routes
+    }
+}

@@ -1,0 +1,378 @@
+//! What operators are told: every wish that is not fulfilled, with its reason, and the moves that are to come.
+
+use crate::View;
+use crate::arrangement::{Arrangement, Group};
+use crate::balance::{Balance, FILL_PERCENT};
+use crate::rules::seating;
+use catalog::relocation::Phase;
+use catalog::{Instance, Relocation, Setting, Tier};
+use model::ReplicasetName;
+use serde::{Deserialize, Serialize};
+use sharding::MovePhase;
+use sharding::fullness::{BEGIN, Scales};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+/// A wish that is not fulfilled yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Work {
+    pub name: String,
+    pub why: String,
+    /// Whether it can not go on as things are.
+    pub waits: bool,
+    pub bytes_done: u64,
+    pub bytes_total: u64,
+    pub ends_in_s: Option<u64>,
+}
+
+/// Rows that are to go from a replicaset to another, or to a new member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shipment {
+    pub from: String,
+    pub to: String,
+    /// None for rows that change their tier.
+    pub buckets: Option<u32>,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outlook {
+    pub work: Vec<Work>,
+    pub moves: Vec<Shipment>,
+    /// For each tier in which nothing is to move, why.
+    pub reasons: Vec<String>,
+    /// Bytes of replicasets that have to be emptied, for which the others have no room.
+    pub overflow: BTreeMap<ReplicasetName, u64>,
+    /// Bytes of the buckets that each replicaset owns.
+    pub bytes: BTreeMap<ReplicasetName, u64>,
+}
+
+/// Why something is done, or why it has to wait.
+type Why = Result<String, String>;
+
+fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+impl Outlook {
+    pub fn of(view: &View<'_>) -> Self {
+        let mut outlook = Self::default();
+        view.state.placement.relocation.iter().for_each(|relocation| outlook.relocation(view, relocation));
+        for tier in view.state.topology.tiers.values() {
+            let balance = Balance::of(view, tier);
+            if tier.is_dropped {
+                let why = match balance {
+                    Some(_) => Err("tasks are left in it, see _pico_task".into()),
+                    None => Ok("its instances leave".into()),
+                };
+                outlook.wish(format!("drop tier {}", tier.name), 0, why);
+                continue;
+            }
+            let obstacle = balance.as_ref().and_then(|balance| outlook.balance(view, tier, balance));
+            for leaver in view.state.topology.instances_of(&tier.name).filter(|instance| instance.expelling) {
+                outlook.expulsion(view, leaver, balance.as_ref(), obstacle.as_ref());
+            }
+            outlook.members(view, tier, balance.as_ref());
+        }
+        for (replicaset, master, heir) in seating::wanted(view) {
+            outlook.wish(
+                format!("master of {}", replicaset.name),
+                0,
+                Ok(format!("{} stands better than {}", heir.name, master.name)),
+            );
+        }
+        outlook
+    }
+
+    fn wish(&mut self, name: String, bytes_total: u64, why: Why) {
+        let (waits, why) = (why.is_err(), why.unwrap_or_else(|obstacle| format!("waits: {obstacle}")));
+        self.work.push(Work { name, why, waits, bytes_total, ..Work::default() });
+    }
+
+    fn relocation(&mut self, view: &View<'_>, relocation: &Relocation) {
+        let (state, statement) = (view.state, &relocation.statement);
+        let sending =
+            view.survey.masters.values().filter_map(|census| census.sending).filter(|(id, ..)| *id == relocation.id);
+        let (sent, expected) = sending.fold((0, 0), |(sent, expected), its| (sent + its.1, expected + its.2));
+        let (obstacle, why) = match relocation.phase {
+            Phase::Copying | Phase::Sealing => {
+                let moves = state.placement.moves.values().filter(|record| relocation.involves(&record.tier));
+                let parties = state
+                    .owners_in(&(&relocation.from | &relocation.to))
+                    .into_iter()
+                    .chain(moves.map(|record| &record.to));
+                (pause(view).or_else(|| trouble(view, parties)), statement.clone())
+            }
+            Phase::Switched => {
+                (trouble(view, state.awaited(relocation)), format!("{statement}: the old copies are being deleted"))
+            }
+            Phase::Cancelled => (
+                trouble(view, state.awaited(relocation)),
+                format!("{statement} is cancelled: the copies are being deleted"),
+            ),
+        };
+        self.wish(
+            format!("{} to tier {}", list(&relocation.tables), list(&relocation.to)),
+            expected,
+            obstacle.map_or(Ok(why), Err),
+        );
+        self.work.iter_mut().last().into_iter().for_each(|work| work.bytes_done = sent);
+    }
+
+    /// Returns what keeps the tier's buckets from moving.
+    fn balance(&mut self, view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<String> {
+        self.bytes.extend(balance.replicasets.iter().map(|of| (of.name.clone(), balance.bytes_at(&of.name))));
+        let (routes, after) = balance.forecast();
+        let mut pairs: BTreeMap<_, (u32, u64)> = BTreeMap::new();
+        for route in balance.running(&[MovePhase::Copying]).into_iter().chain(routes) {
+            let (buckets, bytes) = pairs.entry((route.from.0, route.to.0)).or_default();
+            (*buckets, *bytes) = (*buckets + route.buckets.count(), *bytes + balance.bytes_of(route.buckets));
+        }
+        let left = pairs.values().map(|(_, bytes)| bytes).sum();
+        let obstacle = obstacle(view, tier, balance);
+        let is_stuck = |at: &usize| after.holders[*at].weight == 0.0 && after.bytes[*at] > 0;
+        let stuck: Vec<usize> = balance.parties().filter(is_stuck).collect();
+        let lack = lack(tier, &after, !stuck.is_empty());
+        if balance.moves.is_empty() && balance.parties().all(|at| after.holders[at].is_able) {
+            self.overflow.extend(stuck.iter().map(|at| (balance.replicasets[*at].name.clone(), after.bytes[*at])));
+        }
+        let is_busy = !pairs.is_empty() || !balance.moves.is_empty();
+        let is_unsure = !stuck.is_empty() || balance.parties().any(|at| !after.holders[at].is_able);
+        let why = match &obstacle {
+            Some(obstacle) if is_busy || is_unsure => Some(Err(obstacle.clone())),
+            _ if !pairs.is_empty() => Some(Ok(cause(balance))),
+            _ if is_busy => Some(Ok("the old copies are being deleted".into())),
+            _ => lack.clone().map(Err).or_else(|| lump(balance).map(Err)),
+        };
+        match why {
+            // The relocation's own line says it.
+            Some(Err(_))
+                if stuck.is_empty()
+                    && view.state.placement.relocation.as_ref().is_some_and(|one| one.involves(&tier.name)) => {}
+            Some(why) => self.wish(format!("balance {}", tier.name), left, why),
+            None => {
+                let (apart, begin) = (balance.scales.spread() * 100.0, BEGIN * 100.0);
+                self.reasons.push(format!(
+                    "the replicasets of tier \"{}\" are {apart:.0}% apart; moves begin above {begin:.0}%",
+                    tier.name
+                ));
+            }
+        }
+        self.moves.extend(pairs.into_iter().map(|((from, to), (buckets, bytes))| Shipment {
+            from,
+            to,
+            buckets: Some(buckets),
+            bytes,
+        }));
+        for (piece, percent) in balance.scales.hot_spots() {
+            let why = format!("{} has {percent}% of its requests, and would be as hot elsewhere", named(piece.buckets));
+            self.wish(format!("load of {}", balance.replicasets[piece.owner].name), 0, Err(why));
+        }
+        obstacle.or(lack.filter(|_| !is_busy))
+    }
+
+    fn expulsion(
+        &mut self,
+        view: &View<'_>,
+        leaver: &Instance,
+        balance: Option<&Balance<'_>>,
+        obstacle: Option<&String>,
+    ) {
+        let (state, home) = (view.state, &leaver.replicaset);
+        let others_in_sync =
+            |name: &&model::InstanceName| state.topology.instances.get(*name).is_some_and(Instance::stays);
+        let is_covered =
+            state.topology.replicasets.get(home).is_some_and(|of| of.in_sync.iter().any(|name| others_in_sync(&name)));
+        let (bytes, why) = match state.placement.holds_rows(home) {
+            true if state.topology.is_draining(home) => {
+                let bytes = balance.map_or(0, |balance| balance.bytes_at(home));
+                (bytes, obstacle.cloned().map_or_else(|| Ok(format!("the rows of {home} go to the others")), Err))
+            }
+            true if !is_covered => (0, Err(format!("nobody who stays in {home} is in sync"))),
+            _ => (0, Ok("others take over from it".into())),
+        };
+        self.wish(format!("expel {}", leaver.name), bytes, why);
+    }
+
+    fn members(&mut self, view: &View<'_>, tier: &Tier, balance: Option<&Balance<'_>>) {
+        let (state, arrangement) = (view.state, Arrangement::of(view, tier));
+        if let Some(error) = state
+            .ready_tier(&tier.name)
+            .err()
+            .filter(|_| tier.bucket_count > 0 && state.tables_in(&tier.name).is_empty())
+        {
+            return self.wish(format!("tier {}", tier.name), 0, Err(error.message));
+        }
+        let is_at_rest = arrangement.is_at_rest();
+        let (wishes, mut spares) = (self.work.len(), arrangement.spares().count());
+        for group in arrangement.groups.iter().filter(|group| group.has_rows) {
+            let name = &group.replicaset.name;
+            if let Some(why) = copies(&arrangement, group, tier) {
+                let (bytes, buckets) = balance.map_or((0, None), |of| (of.bytes_at(name), Some(of.map.count_of(name))));
+                let new = arrangement.factor.saturating_sub(group.crew.len()).min(spares);
+                spares -= new;
+                self.moves
+                    .extend(vec![Shipment { from: name.to_string(), to: "a new member".into(), buckets, bytes }; new]);
+                self.wish(format!("copies of {name}"), 0, why);
+            } else if let Some((domain, value)) = arrangement.crowding(group) {
+                let crowd = list(
+                    group.crew.iter().filter(|one| one.failure_domain.get(domain) == Some(value)).map(|one| &one.name),
+                );
+                let why = format!("{crowd} share {domain}={value}");
+                let lacks =
+                    format!("{why}, and tier \"{}\" has no spare elsewhere; start an instance there", tier.name);
+                self.wish(format!("spread {name}"), 0, if is_at_rest { Err(lacks) } else { Ok(why) });
+            }
+            let masters = &tier.policy.masters;
+            let Some(master) = view.live_master(name).filter(|master| !state.selects(masters, master)) else {
+                continue;
+            };
+            if group.replicaset.chosen.as_ref() == Some(&master.name) {
+                self.wish(
+                    format!("master of {name}"),
+                    0,
+                    Err(format!("a switchover chose {}, outside {masters}", master.name)),
+                );
+            } else if !group.crew.iter().any(|member| group.is_in_sync(member) && state.selects(masters, member)) {
+                let why = state.why_nobody(masters).unwrap_or_else(|| format!("no member in {masters} is in sync"));
+                self.wish(format!("master of {name}"), 0, Err(why));
+            }
+        }
+        let is_forming = |group: &Group<'_>| {
+            !group.has_rows
+                && group
+                    .crew
+                    .iter()
+                    .any(|member| member.state != catalog::InstanceState::Offline && !group.is_in_sync(member))
+        };
+        let is_joining = arrangement.groups.iter().any(is_forming);
+        if (is_joining || !is_at_rest) && self.work[wishes..].iter().all(|work| work.waits) {
+            self.wish(format!("arrange {}", tier.name), 0, Ok("instances without rows are joining replicasets".into()));
+        }
+    }
+}
+
+fn copies<'a>(arrangement: &Arrangement<'a>, group: &Group<'a>, tier: &Tier) -> Option<Why> {
+    let in_sync = group.crew.iter().filter(|member| group.is_in_sync(member)).count();
+    let has = format!("{in_sync} of {} are in sync", arrangement.factor);
+    let is_offline = |member: &Instance| member.state == catalog::InstanceState::Offline && member.transfer.is_none();
+    Some(match group.crew.iter().find(|member| !group.is_in_sync(member)) {
+        Some(member) if is_offline(member) => Err(format!("{has}, and {} is offline", member.name)),
+        Some(member) => Ok(format!("{has}; {} is catching up", member.name)),
+        None if in_sync == arrangement.factor => return None,
+        None if in_sync > arrangement.factor => Ok(format!("{has}; one is set free")),
+        None if in_sync == 0 => Err(format!("{has}; start a member, or see `picodata recover`")),
+        None if arrangement.recruit(group).is_some() => Ok(format!("{has}; a spare joins")),
+        None => Err(format!("{has}, and tier \"{}\" has no spare that fits; start an instance there", tier.name)),
+    })
+}
+
+fn pause(view: &View<'_>) -> Option<String> {
+    (!view.state.settings.boolean(Setting::Balance)).then(|| "moves are paused; run `picodata balance on`".into())
+}
+
+fn trouble<'a>(view: &View<'_>, replicasets: impl IntoIterator<Item = &'a ReplicasetName>) -> Option<String> {
+    replicasets.into_iter().find_map(|name| match view.live_master(name) {
+        None => Some(format!("{name} has no master")),
+        Some(_) => Some(format!("{name}: {}", view.survey.masters.get(name)?.trouble.as_ref()?)),
+    })
+}
+
+fn obstacle(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<String> {
+    let (state, name) = (view.state, |at: usize| &balance.replicasets[at].name);
+    let relocation = state.placement.relocation.as_ref().filter(|relocation| relocation.involves(&tier.name));
+    let unmeasured = balance.parties().find(|at| !balance.scales.holders[*at].is_able);
+    let movers = balance.moves.iter().flat_map(|record| [&record.from, &record.to]);
+    trouble(view, balance.parties().map(name).chain(movers))
+        .or_else(|| relocation.map(|relocation| format!("{} comes first", relocation.statement)))
+        .or_else(|| unmeasured.map(|at| format!("the buckets of {} are being measured", name(at))))
+        .or_else(|| pause(view))
+        .or_else(|| state.holds_moves_back().then(|| "a schema change goes through the rows of a table".into()))
+        .or_else(|| balance.is_in_flux().then(|| "the sizes are changing fast".into()))
+}
+
+/// What the tier needs for rows to go anywhere.
+fn lack(tier: &Tier, after: &Scales, has_rows_left: bool) -> Option<String> {
+    let (name, is_full) = (&tier.name, |at: usize| after.memory[at] >= after.holders[at].room / 100 * 99);
+    match after.takers().next() {
+        None => Some(format!("no replicaset that stays in tier \"{name}\" has a weight")),
+        Some(_) if has_rows_left || after.takers().all(is_full) => {
+            Some(format!("tier \"{name}\" has no room below {FILL_PERCENT}% of its memory; add a replicaset"))
+        }
+        Some(_) => None,
+    }
+}
+
+fn fullest(scales: &Scales) -> Option<(usize, f64)> {
+    let fullest = scales.takers().max_by(|a, b| scales.fullness(*a).total_cmp(&scales.fullness(*b)))?;
+    Some((fullest, (scales.fullness(fullest) / scales.mean() - 1.0) * 100.0))
+}
+
+fn cause(balance: &Balance<'_>) -> String {
+    let (scales, name) = (&balance.scales, |at: usize| &balance.replicasets[at].name);
+    let emptied = balance
+        .parties()
+        .find(|at| scales.holders[*at].weight == 0.0)
+        .map(|at| format!("{} is to be emptied", name(at)));
+    let new = scales.takers().find(|at| scales.bytes[*at] == 0).map(|at| format!("{} has no share yet", name(at)));
+    let fuller = fullest(scales)
+        .filter(|(_, by)| *by >= 1.0)
+        .map(|(at, by)| format!("{} is {by:.0}% fuller than the mean", name(at)));
+    emptied.or(new).or(fuller).unwrap_or_else(|| "the last moves are under way".into())
+}
+
+/// Why a tier stays uneven by more than a MiB.
+fn lump(balance: &Balance<'_>) -> Option<String> {
+    let scales = &balance.scales;
+    let (at, by) =
+        fullest(scales).filter(|_| scales.spread() > BEGIN && scales.spread() * scales.mean() > f64::from(1 << 20))?;
+    let largest = scales.pieces.iter().filter(|piece| piece.owner == at).max_by_key(|piece| piece.bytes)?;
+    let why = match scales
+        .takers()
+        .find(|other| *other != at && scales.memory[*other] + largest.memory > scales.holders[*other].room)
+    {
+        Some(full) => format!("{} has no room below {FILL_PERCENT}% of its memory", balance.replicasets[full].name),
+        None => format!("{} alone has {} MiB", named(largest.buckets), largest.bytes.div_ceil(1 << 20)),
+    };
+    Some(format!("{} is {by:.0}% fuller than the mean, and {why}", balance.replicasets[at].name))
+}
+
+fn named(buckets: sharding::BucketRange) -> String {
+    if buckets.count() == 1 { format!("bucket {}", buckets.first) } else { format!("the range of buckets {buckets}") }
+}
+
+/// How far each piece of work has come under this leader.
+#[derive(Debug, Default)]
+pub struct Pace {
+    courses: BTreeMap<String, Course>,
+    /// Bytes a second of the latest work that took long enough to tell.
+    pub bytes_per_s: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Course {
+    total: u64,
+    /// When it last began to go on, in milliseconds, and what was done by then.
+    began: (u64, u64),
+}
+
+impl Pace {
+    /// Fills in what is done of work that only says what is left, and when each ends.
+    pub fn follow(&mut self, all: &mut [Work], now_ms: u64) {
+        self.courses.retain(|name, _| all.iter().any(|work| work.name == *name));
+        for work in all {
+            let left = work.bytes_total.saturating_sub(work.bytes_done);
+            let course =
+                self.courses.entry(work.name.clone()).or_insert(Course { total: 0, began: (now_ms, work.bytes_done) });
+            course.total = if work.bytes_done > 0 { work.bytes_done + left } else { course.total.max(left) };
+            (work.bytes_total, work.bytes_done) = (course.total, course.total - left);
+            if work.waits {
+                course.began = (now_ms, work.bytes_done);
+            }
+            let (taken_ms, moved) = (now_ms - course.began.0, work.bytes_done.saturating_sub(course.began.1));
+            let rate = (moved * 1000).checked_div(taken_ms).filter(|rate| *rate > 0 && left > 0);
+            work.ends_in_s = rate.map(|rate| left.div_ceil(rate));
+            self.bytes_per_s = rate.filter(|_| moved >= 16 << 20).or(self.bytes_per_s);
+        }
+    }
+}

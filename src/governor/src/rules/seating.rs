@@ -1,0 +1,72 @@
+//! Masters stand where their tier wants them, and as evenly on machines as their replicasets allow.
+
+use super::propose_for;
+use crate::{Step, View};
+use catalog::{Instance, Op, Replicaset};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Not in the middle of a restart.
+const CALM_MS: u64 = 5_000;
+
+/// A master, and a member that could take over.
+pub(crate) type Handover<'a> = (&'a Replicaset, &'a Instance, &'a Instance);
+
+pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+    let is_due =
+        |(replicaset, ..): &Handover<'_>| replicaset.heir.is_none() && view.calm_ms(&replicaset.tier) >= CALM_MS;
+    let step = |(replicaset, _, heir): Handover<'_>| {
+        propose_for(view, replicaset, Op::HandOver { replicaset: replicaset.name.clone(), to: heir.name.clone() })
+    };
+    wanted(view).into_iter().filter(is_due).map(step).collect()
+}
+
+/// The failure domain `host`, or else the host of the address.
+fn machine(instance: &Instance) -> &str {
+    let host = instance.address.rsplit_once(':').map_or(instance.address.as_str(), |(host, _)| host);
+    instance.failure_domain.get("host").map_or(host, String::as_str)
+}
+
+/// The next changes of master that would be for the better.
+pub(crate) fn wanted<'a>(view: &'a View<'_>) -> Vec<Handover<'a>> {
+    let state = view.state;
+    let (mut misplaced, mut possible, mut masters) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for replicaset in
+        state.topology.replicasets.values().filter(|of| state.has_tiers() && state.placement.owns_any(&of.name))
+    {
+        let Some((master, tier)) = view.live_master(&replicaset.name).zip(state.topology.tiers.get(&replicaset.tier))
+        else {
+            continue;
+        };
+        *masters.entry(machine(master)).or_insert(0) += 1;
+        let is_placed = |instance: &Instance| state.selects(&tier.policy.masters, instance);
+        let can_lead = |heir: &&Instance| heir.is_online() && heir.stays() && !view.is_full(heir) && is_placed(heir);
+        let heirs = replicaset.in_sync.iter().filter_map(|name| state.topology.instances.get(name)).filter(can_lead);
+        let mut handovers = heirs.map(|heir| (replicaset, master, heir));
+        match is_placed(master) {
+            _ if replicaset.chosen == replicaset.master => {}
+            true => possible.extend(handovers.filter(|(_, _, heir)| machine(heir) != machine(master))),
+            false => misplaced.extend(handovers.next()),
+        }
+    }
+    if misplaced.is_empty() { relief(&possible, &masters).into_iter().collect() } else { misplaced }
+}
+
+/// The last of the fewest handovers that lead from some machine to one with at least two masters less. After it there is a
+/// shorter such way, or the masters are more even.
+fn relief<'a>(possible: &[Handover<'a>], masters: &BTreeMap<&str, usize>) -> Option<Handover<'a>> {
+    let counts: BTreeSet<usize> = masters.values().copied().filter(|count| *count > 1).collect();
+    counts.into_iter().rev().find_map(|most| {
+        let mut reached: BTreeSet<&str> =
+            masters.iter().filter(|(_, count)| **count >= most).map(|(name, _)| *name).collect();
+        loop {
+            let leads_out =
+                |(_, from, to): &&Handover<'_>| reached.contains(machine(from)) && !reached.contains(machine(to));
+            let next: Vec<&Handover<'a>> = possible.iter().filter(leads_out).collect();
+            let found = next.iter().find(|(.., to)| masters.get(machine(to)).unwrap_or(&0) + 2 <= most);
+            if found.is_some() || next.is_empty() {
+                return found.map(|handover| **handover);
+            }
+            reached.extend(next.iter().map(|(.., to)| machine(to)));
+        }
+    })
+}

@@ -1,0 +1,33 @@
+//! Instances go to the replicasets that `arrangement` wants them in. A master hands over first.
+
+use super::propose_for;
+use crate::arrangement::{Arrangement, Transfer};
+use crate::{Step, View};
+use catalog::{Entry, Guard, Instance, Op, Tier, Upkeep};
+
+/// Instances that start together are arranged together: each transfer costs one of them a restart.
+const CALM_MS: u64 = 2_000;
+
+pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+    let next = |tier: &Tier| {
+        let arrangement = Arrangement::of(view, tier);
+        let improvement = || (view.calm_ms(&tier.name) >= CALM_MS).then(|| arrangement.improvement())?;
+        step(view, arrangement.repair().or_else(improvement)?)
+    };
+    view.state.topology.tiers.values().filter_map(next).collect()
+}
+
+fn step(view: &View<'_>, Transfer { instance, to }: Transfer<'_>) -> Option<Step> {
+    let topology = &view.state.topology;
+    let home = topology.replicasets.get(&instance.replicaset)?;
+    let mut others =
+        topology.members(&home.name).filter(|other| other.stays() && other.name != instance.name).peekable();
+    if home.master.as_ref() == Some(&instance.name) && others.peek().is_some() {
+        let can_lead =
+            |other: &&Instance| other.is_online() && home.in_sync.contains(&other.name) && !view.is_full(other);
+        let to = others.find(can_lead).filter(|_| home.heir.is_none())?.name.clone();
+        return Some(propose_for(view, home, Op::HandOver { replicaset: home.name.clone(), to }));
+    }
+    let op = Op::Upkeep(Upkeep::Transfer { instance: instance.name.clone(), to: to.cloned() });
+    Some(Step::Propose(Box::new(Entry::guarded(op, Guard::Catalog(view.state.version)))))
+}

@@ -1,0 +1,291 @@
+//! In which tiers the rows of a table live, and the statements that change tiers and rules.
+
+use crate::ids::{BucketId, TierName};
+use crate::{Code, ColumnType, Error, Result, Value, text};
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::fmt;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+/// The buckets of a tier: `count` of them behind `offset`. No two tiers share a number, so a bucket names its tier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TierBuckets {
+    pub tier: TierName,
+    pub offset: u32,
+    pub count: u32,
+}
+
+impl TierBuckets {
+    pub fn contains(&self, bucket: BucketId) -> bool {
+        bucket > self.offset && bucket - self.offset <= self.count
+    }
+}
+
+/// Some values of one column.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ValueSet {
+    /// In ascending order, once they have the column's type.
+    List(Vec<Value>),
+    Range(Bound<Value>, Bound<Value>),
+}
+
+fn compare(a: &Value, b: &Value) -> Ordering {
+    crate::program::order(a, b).ok().flatten().unwrap_or(Ordering::Less)
+}
+
+/// Whether something can lie between two bounds.
+fn encloses(lower: Bound<&Value>, upper: Bound<&Value>) -> bool {
+    match (lower, upper) {
+        (Unbounded, _) | (_, Unbounded) => true,
+        (Included(lower), Included(upper)) => compare(lower, upper).is_le(),
+        (Included(lower) | Excluded(lower), Included(upper) | Excluded(upper)) => compare(lower, upper).is_lt(),
+    }
+}
+
+/// Whether a bound lets in all that another does. `outwards` is `Less` for lower bounds.
+fn reaches(outer: &Bound<Value>, inner: &Bound<Value>, outwards: Ordering) -> bool {
+    match (outer, inner) {
+        (Unbounded, _) => true,
+        (_, Unbounded) => false,
+        (Excluded(outer), Included(inner)) => compare(outer, inner) == outwards,
+        (Included(outer) | Excluded(outer), Included(inner) | Excluded(inner)) => compare(inner, outer) != outwards,
+    }
+}
+
+impl ValueSet {
+    pub fn contains(&self, value: &Value) -> bool {
+        match self {
+            Self::List(values) => values.binary_search_by(|listed| compare(listed, value)).is_ok(),
+            Self::Range(lower, upper) => {
+                encloses(lower.as_ref(), Included(value)) && encloses(Included(value), upper.as_ref())
+            }
+        }
+    }
+
+    pub fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::List(values), set) | (set, Self::List(values)) => values.iter().any(|value| set.contains(value)),
+            (Self::Range(a, b), Self::Range(c, d)) => {
+                encloses(a.as_ref(), d.as_ref()) && encloses(c.as_ref(), b.as_ref())
+            }
+        }
+    }
+
+    /// The set as a column of this type holds it.
+    ///
+    /// Errors: `WrongType`, `ValueOutOfRange`; `InvalidStatement` for NULL, a number that would be rounded, or an empty
+    /// range.
+    pub fn typed(&self, ty: ColumnType) -> Result<Self> {
+        let invalid = |message| Error::new(Code::InvalidStatement, message);
+        let typed = |given: &Value| {
+            let value = text::assigned(given.clone(), ty)?;
+            let is_rounded = matches!(
+                (given, &value),
+                (Value::Decimal(_) | Value::Double(_), Value::Integer(_) | Value::Decimal(_))
+            ) && compare(given, &value).is_ne();
+            if value.is_null() || is_rounded {
+                Err(invalid(format!("no key of type {ty} is {given}")))
+            } else {
+                Ok(value)
+            }
+        };
+        let bound = |bound: &Bound<Value>| match bound {
+            Included(value) => typed(value).map(Included),
+            Excluded(value) => typed(value).map(Excluded),
+            Unbounded => Ok(Unbounded),
+        };
+        let set = match self {
+            Self::Range(lower, upper) => Self::Range(bound(lower)?, bound(upper)?),
+            Self::List(values) => {
+                let mut values = values.iter().map(typed).collect::<Result<Vec<_>>>()?;
+                values.sort_by(compare);
+                values.dedup();
+                Self::List(values)
+            }
+        };
+        if set.overlaps(&set) { Ok(set) } else { Err(invalid(format!("no row meets {}", self.to_sql("value")))) }
+    }
+
+    /// The condition on a column, for people.
+    pub fn to_sql(&self, column: &str) -> String {
+        let literal = |value: &Value| match value {
+            Value::Integer(_) | Value::Decimal(_) | Value::Double(_) | Value::Boolean(_) => value.to_string(),
+            other => format!("'{}'", other.to_string().replace('\'', "''")),
+        };
+        let side = |(bound, sign): (&Bound<Value>, char)| match bound {
+            Included(value) => Some(format!("{column} {sign}= {}", literal(value))),
+            Excluded(value) => Some(format!("{column} {sign} {}", literal(value))),
+            Unbounded => None,
+        };
+        match self {
+            Self::List(values) => {
+                format!("{column} IN ({})", values.iter().map(literal).collect::<Vec<_>>().join(", "))
+            }
+            Self::Range(lower, upper) => {
+                [(lower, '>'), (upper, '<')].into_iter().filter_map(side).collect::<Vec<_>>().join(" AND ")
+            }
+        }
+    }
+}
+
+/// Which rows of a table live in a tier.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Rule {
+    pub name: String,
+    pub values: ValueSet,
+    pub buckets: TierBuckets,
+}
+
+/// From a sharding key to its tier.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Tiering {
+    /// For rows that no rule takes.
+    pub rest: TierBuckets,
+    /// The place in the sharding key of the column that all rules name.
+    pub part: usize,
+    /// No two overlap.
+    pub rules: Vec<Rule>,
+}
+
+impl Tiering {
+    pub fn new(rest: TierBuckets) -> Self {
+        Self { rest, part: 0, rules: Vec::new() }
+    }
+
+    /// The tier of rows with this value in the rules' column.
+    pub fn tier_of(&self, value: &Value) -> &TierBuckets {
+        self.rules.iter().find(|rule| rule.values.contains(value)).map_or(&self.rest, |rule| &rule.buckets)
+    }
+
+    /// The tiers that can have rows with these values in the rules' column, each once, in the order of their buckets.
+    pub fn tiers_of(&self, values: &ValueSet) -> Vec<&TierBuckets> {
+        let mut tiers: Vec<_> = match values {
+            ValueSet::List(values) => values.iter().map(|value| self.tier_of(value)).collect(),
+            ValueSet::Range(lower, upper) => {
+                let takes_all = |rule: &Rule| {
+                    matches!(&rule.values, ValueSet::Range(from, to)
+                        if reaches(from, lower, Ordering::Less) && reaches(to, upper, Ordering::Greater))
+                };
+                let met = self.rules.iter().filter(|rule| rule.values.overlaps(values)).map(|rule| &rule.buckets);
+                met.chain((!self.rules.iter().any(takes_all)).then_some(&self.rest)).collect()
+            }
+        };
+        tiers.sort_by_key(|buckets| buckets.offset);
+        tiers.dedup();
+        tiers
+    }
+
+    /// The table's own tier and those of its rules.
+    pub fn tiers(&self) -> Vec<&TierBuckets> {
+        self.tiers_of(&ValueSet::Range(Unbounded, Unbounded))
+    }
+
+    /// Whether equal keys come to the same tier by both, whatever the rules are called.
+    pub fn is_like(&self, other: &Self) -> bool {
+        let is_within = |one: &Self, other: &Self| {
+            let has = |rule: &Rule| {
+                other.rules.iter().any(|its| (&its.values, &its.buckets) == (&rule.values, &rule.buckets))
+            };
+            one.rules.iter().all(|rule| rule.buckets == one.rest || one.part == other.part && has(rule))
+        };
+        self.rest == other.rest && is_within(self, other) && is_within(other, self)
+    }
+}
+
+/// Where a sharded table's rows are, and where they are going.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Location {
+    /// None for a table that has always been in the tier that the cluster was founded with.
+    pub present: Option<Box<Tiering>>,
+    /// During a relocation: the tiering by which copies of rows lie around that nobody may see.
+    pub shadow: Option<Box<Tiering>>,
+    /// The table's version when rows last changed their buckets.
+    pub switched: u64,
+    /// The first and the last of some versions of the table that differ in nothing but this record.
+    pub alike: (u64, u64),
+}
+
+impl Location {
+    pub fn is_plain(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What SQL asks of tiers and rules.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PlacementChange {
+    CreateTier {
+        name: TierName,
+        options: Vec<(String, Value)>,
+        if_not_exists: bool,
+    },
+    /// NULL resets an option.
+    AlterTier {
+        name: TierName,
+        options: Vec<(String, Value)>,
+    },
+    DropTier {
+        name: TierName,
+        if_exists: bool,
+    },
+    Relocate {
+        tables: Vec<String>,
+        change: TieringChange,
+    },
+    CancelMove {
+        tables: Vec<String>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum TieringChange {
+    SetTier(TierName),
+    AddRule { name: String, column: String, values: ValueSet, tier: TierName },
+    DropRule { name: String, if_exists: bool },
+}
+
+impl fmt::Display for PlacementChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CreateTier { name, .. } => write!(f, "CREATE TIER {name}"),
+            Self::AlterTier { name, .. } => write!(f, "ALTER TIER {name}"),
+            Self::DropTier { name, .. } => write!(f, "DROP TIER {name}"),
+            Self::CancelMove { tables } => write!(f, "ALTER TABLE {} CANCEL MOVE", tables.join(", ")),
+            Self::Relocate { tables, change } => {
+                write!(f, "ALTER TABLE {} ", tables.join(", "))?;
+                match change {
+                    TieringChange::SetTier(tier) => write!(f, "SET TIER {tier}"),
+                    TieringChange::AddRule { name, .. } => write!(f, "ADD RULE {name}"),
+                    TieringChange::DropRule { name, .. } => write!(f, "DROP RULE {name}"),
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// Of even numbers, so that something lies between any two.
+    fn sets() -> impl Strategy<Value = ValueSet> {
+        let value = || (0..6i64).prop_map(|half| Value::Integer(half * 2));
+        let bound = || prop_oneof![value().prop_map(Included), value().prop_map(Excluded), Just(Unbounded)];
+        let ranges = (bound(), bound()).prop_map(|(lower, upper)| ValueSet::Range(lower, upper));
+        prop_oneof![ranges, proptest::collection::vec(value(), 1..4).prop_map(ValueSet::List)]
+            .prop_filter_map("empty", |set| set.typed(ColumnType::BigInt).ok())
+    }
+
+    proptest! {
+        #[test]
+        fn overlaps_and_tiers_agree_with_single_values(rule in sets(), asked in sets()) {
+            let values: Vec<Value> = (-1..12).map(Value::Integer).filter(|value| asked.contains(value)).collect();
+            prop_assert_eq!(rule.overlaps(&asked), values.iter().any(|value| rule.contains(value)));
+            let buckets = |tier: &str, offset| TierBuckets { tier: tier.into(), offset, count: 10 };
+            let mut tiering = Tiering::new(buckets("default", 0));
+            tiering.rules.push(Rule { name: "r".into(), values: rule, buckets: buckets("eu", 10) });
+            prop_assert!(values.iter().all(|value| tiering.tiers_of(&asked).contains(&tiering.tier_of(value))));
+        }
+    }
+}

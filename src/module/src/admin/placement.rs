@@ -1,0 +1,108 @@
+//! What operators ask for that moves rows: `picodata.expel`, `set_weight` and `balance`; and `picodata.plan`.
+
+use crate::host::{Call, Deadline};
+use crate::node::{self, Node, TIMEOUT_DEFAULT};
+use crate::outlook;
+use crate::outlook::plan::Plan;
+use catalog::topology::WEIGHT_MAX;
+use catalog::{Op, Setting, Upkeep};
+use crud::request::Args;
+use model::msgpack::Reader;
+use model::options::Options;
+use model::{Code, Error, InstanceName, Result, Value};
+use std::collections::BTreeSet;
+use wire::message::{decode, encode};
+
+/// `picodata.plan()`
+pub fn serve_plan(call: &mut Call<'_>) -> Result<()> {
+    Args::new(call.name(), call.args())?.end()?;
+    call.reply(&encode(&Plan::after(node::get()?, None, Deadline::after(TIMEOUT_DEFAULT))?)?)
+}
+
+/// `picodata.expel(name or names[, {cancel=, dry_run=}])`
+pub fn serve_expel(call: &mut Call<'_>) -> Result<()> {
+    let (node, mut args) = (node::get()?, Args::new(call.name(), call.args())?);
+    let given = args.required("the name of an instance")?;
+    let names = decode(given).map(|name| [name].into()).or_else(|_| decode::<BTreeSet<InstanceName>>(given));
+    let usage = || Error::new(Code::Argument, "picodata.expel takes the name of an instance, or a list of names");
+    let names = names.ok().filter(|names| !names.is_empty()).ok_or_else(usage)?;
+    let [is_dry_run, cancels] = flags(args, ["dry_run", "cancel"])?;
+    let op = match names.first() {
+        _ if cancels => Op::Upkeep(Upkeep::Retain(names)),
+        Some(only) if names.len() == 1 && !node.state().has_tiers() => Op::Expel { instance: only.clone() },
+        _ => {
+            let op = Op::Upkeep(Upkeep::Expel(names));
+            Plan::after(node, Some(&op), Deadline::after(TIMEOUT_DEFAULT))?.overflow.map_or(Ok(op), Err)?
+        }
+    };
+    call.reply(&carry_out(node, op, is_dry_run)?)
+}
+
+/// `picodata.set_weight(replicaset, weight or 'auto'[, {dry_run=}])`
+pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
+    let mut args = Args::new(call.name(), call.args())?;
+    let replicaset = args.text("the name of a replicaset")?.into();
+    let op = match Reader::new(args.required("the weight")?).value()? {
+        Value::Integer(weight) if (0..=WEIGHT_MAX.into()).contains(&weight) => {
+            Op::SetWeight { replicaset, weight: weight as u32 }
+        }
+        Value::Text(word) if word == "auto" => Op::Upkeep(Upkeep::ResetWeight(replicaset)),
+        other => {
+            let message =
+                format!("the weight of {replicaset} is a whole number from 0 to {WEIGHT_MAX} or 'auto', not {other}");
+            return Err(Error::new(Code::Argument, message));
+        }
+    };
+    let [is_dry_run] = flags(args, ["dry_run"])?;
+    call.reply(&carry_out(node::get()?, op, is_dry_run)?)
+}
+
+/// `picodata.balance('on' or 'off' or MiB a second[, {dry_run=}])`
+pub fn serve_balance(call: &mut Call<'_>) -> Result<()> {
+    let (node, mut args) = (node::get()?, Args::new(call.name(), call.args())?);
+    let put = |setting: Setting, value| Op::PutSetting { name: setting.name().into(), value };
+    let bound = match Reader::new(args.required("'on', 'off' or MiB a second")?).value()? {
+        Value::Text(word) if word == "off" => None,
+        Value::Text(word) if word == "on" => Some(Value::Null),
+        bound @ Value::Integer(1..) => Some(bound),
+        other => {
+            return Err(Error::new(
+                Code::Argument,
+                format!("balance takes on, off, or whole MiB a second from 1, not {other}"),
+            ));
+        }
+    };
+    let ([is_dry_run], switch) = (flags(args, ["dry_run"])?, put(Setting::Balance, Value::Boolean(bound.is_some())));
+    match bound
+        .filter(|bound| !bound.is_null() || node.state().has_tiers())
+        .map(|bound| put(Setting::MoveMibPerS, bound))
+    {
+        Some(bound) if is_dry_run => return call.reply(&carry_out(node, bound, true)?),
+        Some(bound) => _ = node.propose(bound, Deadline::after(TIMEOUT_DEFAULT))?,
+        None => {}
+    }
+    call.reply(&carry_out(node, switch, is_dry_run)?)
+}
+
+/// Reads the last argument.
+fn flags<const N: usize>(mut args: Args<'_>, names: [&str; N]) -> Result<[bool; N]> {
+    let (options, mut flags) = (Options::read(args.optional()?, &[&names])?, [false; N]);
+    for (flag, name) in flags.iter_mut().zip(names) {
+        *flag = options.flag(name)?.unwrap_or(false);
+    }
+    args.end().map(|()| flags)
+}
+
+/// Returns the catalog version with the change, or its plan.
+fn carry_out(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
+    let deadline = Deadline::after(TIMEOUT_DEFAULT);
+    if is_dry_run {
+        return encode(&Plan::after(node, Some(&op), deadline)?);
+    }
+    let version = node.propose(op, deadline)?.version;
+    // An instance that is expelled may end before the next bulletin.
+    if node.record().is_some_and(|me| me.stays()) {
+        outlook::await_bulletin(version);
+    }
+    encode(&version)
+}

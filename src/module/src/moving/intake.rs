@@ -1,0 +1,107 @@
+//! Payloads stored at their destination, where no query reads them yet.
+
+use super::sweep::{self, SLICE_BYTES, WRITE_ROWS, key_of};
+use crate::host::Space;
+use crate::local::memory;
+use crate::replication::acks;
+use crate::storage::{self, TableSet};
+use crud::Layout;
+use model::msgpack::{Reader, write_array_len};
+use model::{BucketId, Code, Engine, Error, Result, TableId};
+use sharding::BucketRange;
+use std::sync::Arc;
+
+/// A tuple to put, or a key to delete.
+struct Change<'a> {
+    layout: &'a Arc<Layout>,
+    truncation: u64,
+    bytes: &'a [u8],
+    is_put: bool,
+}
+
+/// Makes the rows what a payload says, a few at a time. All members in sync have them when this returns. May be done again.
+///
+/// Errors: `NotReady` while the rows have seen a truncation that is yet to be done here; what Tarantool says; `Unknown`.
+pub fn store(payload: &[u8]) -> Result<()> {
+    let tables = storage::get()?.tables();
+    let (mut reader, mut changes) = (Reader::new(payload), Vec::new());
+    for _ in 0..reader.array_len()? {
+        reader.array_len()?;
+        let bucket = reader.uint()? as BucketId;
+        (0..reader.array_len()?).try_for_each(|_| read_entry(&tables, bucket, &mut reader, &mut changes))?;
+    }
+    write(&changes).and_then(|()| acks::settle())
+}
+
+fn read_entry<'a>(
+    tables: &'a TableSet,
+    bucket: BucketId,
+    reader: &mut Reader<'a>,
+    changes: &mut Vec<Change<'a>>,
+) -> Result<()> {
+    let list = |reader: &mut Reader<'a>| (0..reader.array_len()?).map(|_| reader.raw()).collect::<Result<Vec<_>>>();
+    let (elements, table, truncation, tuples) = (reader.array_len()?, reader.uint()?, reader.uint()?, list(reader)?);
+    let goes_on = elements > 3 && reader.bool()?;
+    let keys = if elements > 4 { list(reader)? } else { Vec::new() };
+    // The catalog here is at least as new as that of the rows: a table that is not known was dropped since.
+    let Some(layout) = TableId::try_from(table).ok().and_then(|id| tables.get(id)) else { return Ok(()) };
+    if !storage::get()?.truncations.has_seen(layout.table.id, truncation) {
+        return Err(Error::new(Code::NotReady, format!("table \"{}\" is not emptied here yet", layout.table.name)));
+    }
+    if !goes_on {
+        write(&std::mem::take(changes))?;
+        sweep::delete(std::slice::from_ref(layout), BucketRange::new(bucket, bucket), |_, _| true, || Ok(()))?;
+    }
+    let change = |is_put| move |bytes| Change { layout, truncation, bytes, is_put };
+    changes.extend(tuples.into_iter().map(change(true)).chain(keys.into_iter().map(change(false))));
+    Ok(())
+}
+
+fn write(changes: &[Change<'_>]) -> Result<()> {
+    let mut left = changes.iter().peekable();
+    while let Some(engine) = left.peek().map(|first| first.layout.table.engine) {
+        sweep::write(|| {
+            let mut bytes = 0;
+            while let Some(change) = left.next_if(|next| bytes < SLICE_BYTES && next.layout.table.engine == engine) {
+                bytes += change.bytes.len().max(SLICE_BYTES / WRITE_ROWS);
+                change.apply()?;
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+impl Change<'_> {
+    fn apply(&self) -> Result<()> {
+        let (table, space) = (&self.layout.table, Space(self.layout.table.id));
+        // The table may be truncated between two transactions.
+        if self.truncation < storage::get()?.truncations.latest(table.id) {
+            return Ok(());
+        }
+        if !self.is_put {
+            // Vinyl takes no statement well that changes nothing.
+            return space.get(0, self.bytes)?.map_or(Ok(()), |_| space.delete(0, self.bytes).map(drop));
+        }
+        memory::admit(self.bytes.len(), || table.engine == Engine::Vinyl)?;
+        self.evict_rivals()?;
+        space.replace(self.bytes).map(drop)
+    }
+
+    /// A row here with the same key of a unique index has changed at the source since it was sent, so it will come again.
+    fn evict_rivals(&self) -> Result<()> {
+        let space = Space(self.layout.table.id);
+        for index in self.layout.table.indexes.iter().filter(|index| index.unique) {
+            let value =
+                |column: &usize| self.layout.column(self.bytes, *column).filter(|value| !Reader::new(value).take_nil());
+            let Some(values) = index.columns.iter().map(value).collect::<Option<Vec<_>>>() else { continue };
+            let mut key = Vec::new();
+            write_array_len(&mut key, values.len());
+            key.extend(values.concat());
+            if let Some(rival) = space.get(index.id, &key)? {
+                space.delete(0, &key_of(self.layout, &rival.to_vec())?)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,251 @@
+//! Keeps the sizes of this replicaset's buckets, and tells them: `picodata.peer.census`.
+//!
+//! The master counts and measures as `sharding::sizes::Tally` describes. Replicas copy its figures, and every member keeps
+//! them in a file, so that the next master begins with them. They are hints: none of this is in the log.
+
+use super::sweep::{self, Sweep};
+use super::{relocation, troubles};
+use crate::host::{Call, Deadline, Due, clock, fiber, random, setup};
+use crate::local::{folder, memory, restart};
+use crate::node::Node;
+use crate::storage::{self, Storage};
+use catalog::State;
+use crud::Layout;
+use governor::survey::Census;
+use model::{Code, Engine, Error, InstanceName, Result, TableId};
+use sharding::BucketRange;
+use sharding::sizes::{Grid, Reading, Size, Tally};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use wire::message::{decode, encode};
+
+/// Takes the revision of the readings that the asker has; returns a `Census`.
+pub const DOOR: &str = "picodata.peer.census";
+
+const FILE_NAME: &str = "picodata.sizes";
+/// How often replicas copy the sizes, and the file is written if they have changed.
+const KEEP_MS: u64 = 5_000;
+/// Less than this is measured again in no time.
+const KEPT_BYTES_MIN: u64 = 1 << 20;
+const ASK_MS: u64 = 500;
+/// What a row takes beside its fields, and in each index.
+const TUPLE_BYTES: u64 = 16;
+const ENTRY_BYTES: u64 = 20;
+/// Measuring rests after this much work, for so many times as long: less while it is the only way to know a size.
+const SLICE_NS: u64 = 200_000;
+const REST: f64 = 50.0;
+const REST_URGENT: f64 = 5.0;
+const TABLES_A_CALL: usize = 200;
+
+#[derive(Default)]
+struct Figures {
+    tally: Tally,
+    /// The versions of the placement and the schema that the tally goes by.
+    versions: (u64, u64),
+    /// The tables that have rows.
+    tables: Rc<[Arc<Layout>]>,
+    /// Their bytes in memory at the last count, unless rows of moves were among them; and when that was.
+    bytes: Option<u64>,
+    counted_s: f64,
+    /// What the cells that were measured since the last census were taken for, and what they had.
+    corrected: (u64, u64),
+    told: (u64, Vec<Reading>),
+    kept: Vec<Reading>,
+}
+
+struct Meter {
+    node: &'static Node,
+    storage: &'static Storage,
+    figures: RefCell<Figures>,
+    worked_ns: Cell<u64>,
+    due: Due,
+}
+
+thread_local! {
+    static METER: Cell<Option<&'static Meter>> = const { Cell::new(None) };
+}
+
+/// Starts the fiber.
+pub fn start(node: &'static Node) -> Result<()> {
+    let (figures, worked_ns) = Default::default();
+    let meter = &*Box::leak(Box::new(Meter { node, storage: storage::get()?, figures, worked_ns, due: Due::new()? }));
+    METER.set(Some(meter));
+    on_change(&node.state());
+    let kept = std::fs::read(restart::data_folder()?.join(FILE_NAME)).unwrap_or_default();
+    meter.figures.borrow_mut().tally.adopt(&decode::<Vec<Reading>>(&kept).unwrap_or_default());
+    fiber::spawn("pico_meter", move || {
+        while !fiber::is_cancelled() {
+            let until = Deadline::after_ms(KEEP_MS);
+            while !until.has_passed() && !fiber::is_cancelled() {
+                if !meter.measure_next().inspect_err(|error| log::debug!("sizes: {error}")).unwrap_or(false) {
+                    meter.due.wait_until(until);
+                }
+            }
+            meter.keep().unwrap_or_else(|error| log::debug!("sizes are not kept: {error}"));
+        }
+    })
+    .map(drop)
+}
+
+/// The catalog changed.
+pub(super) fn on_change(state: &State) {
+    let Some(meter) = METER.get() else { return };
+    let Some(me) = state.topology.instances.get(&meter.node.me.name) else { return };
+    let mut figures = meter.figures.borrow_mut();
+    let (placement, schema) = std::mem::replace(&mut figures.versions, (state.placement.version, state.schema.version));
+    if let Some(map) = state.placement.map(&me.tier).filter(|_| placement != state.placement.version) {
+        figures.tally.own(Grid::new(map.buckets()), map.owned_by(&me.replicaset).map(|range| range.buckets));
+        figures.bytes = None;
+    }
+    if schema != state.schema.version {
+        figures.tally.doubt();
+    }
+}
+
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let [known]: [u64; 1] = decode(call.args())?;
+    let meter =
+        METER.get().filter(|meter| meter.is_master()).ok_or_else(|| Error::new(Code::NoMaster, "this is no master"))?;
+    call.reply(&compact(&meter.census(known)?)?)
+}
+
+/// Asks a master. `known` is the revision of the readings that need not come again.
+pub fn ask(node: &Node, master: &InstanceName, known: u64) -> Result<Census> {
+    decode(&node.request(master, DOOR, &encode(&[known])?, Deadline::after_ms(ASK_MS))?)
+}
+
+/// Without the names of fields, which would be most of it.
+fn compact(value: &impl serde::Serialize) -> Result<Vec<u8>> {
+    rmp_serde::to_vec(value).map_err(|error| Error::internal(format!("sizes can not be encoded: {error}")))
+}
+
+fn overhead(layout: &Layout) -> u64 {
+    TUPLE_BYTES + ENTRY_BYTES * (1 + layout.table.indexes.len() as u64)
+}
+
+fn is_on_disk(layout: &Layout) -> bool {
+    layout.table.engine == Engine::Vinyl
+}
+
+impl Meter {
+    fn is_master(&self) -> bool {
+        self.storage.guard.borrow().is_master()
+    }
+
+    /// The tables that have rows here, and the bytes of those in memory.
+    fn totals(&self) -> Result<(Rc<[Arc<Layout>]>, u64)> {
+        let (mut tables, mut bytes) = (Vec::new(), 0);
+        for (turn, some) in sweep::sharded_tables()?.chunks(TABLES_A_CALL).enumerate() {
+            if turn > 0 {
+                fiber::sleep_zero();
+            }
+            let mut in_memory: Vec<TableId> = Vec::new();
+            for layout in some {
+                let Ok(rows @ 1..) = self.storage.row_count(layout.table.id) else { continue };
+                tables.push(Arc::clone(layout));
+                if !is_on_disk(layout) {
+                    in_memory.push(layout.table.id);
+                    bytes += rows * overhead(layout);
+                }
+            }
+            if !in_memory.is_empty() {
+                bytes += decode::<u64>(&setup::call("tuple_bytes", &encode(&[in_memory])?)?)?;
+            }
+        }
+        Ok((tables.into(), bytes))
+    }
+
+    fn census(&self, known: u64) -> Result<Census> {
+        let ((tables, row_bytes), state, used_bytes) = (self.totals()?, self.node.state(), memory::used()?);
+        let figures = &mut *self.figures.borrow_mut();
+        let passed_s = clock::now_s() - std::mem::replace(&mut figures.counted_s, clock::now_s());
+        figures
+            .tally
+            .count(&self.storage.guard.borrow_mut().take_traffic(), (passed_s * 1e3).min(KEEP_MS as f64) as u64);
+        let before = std::mem::replace(&mut figures.bytes, (!self.storage.has_strays()).then_some(row_bytes));
+        if tables.is_empty() {
+            figures.tally.clear();
+        } else if figures.bytes.is_some() {
+            figures.tally.fit(before.unwrap_or(row_bytes), row_bytes);
+        }
+        figures.tables = tables;
+        self.due.wake();
+        let readings = figures.tally.readings();
+        if readings != figures.told.1 {
+            figures.told = (random::number() as u64, readings);
+        }
+        let (supposed, found) = std::mem::take(&mut figures.corrected);
+        Ok(Census {
+            version: state.version,
+            revision: figures.told.0,
+            readings: if figures.told.0 == known { Vec::new() } else { figures.told.1.clone() },
+            is_rough: supposed.abs_diff(found) * 20 > found,
+            used_bytes,
+            row_bytes,
+            sending: relocation::progress(),
+            trouble: troubles::any(),
+        })
+    }
+
+    /// Measures one cell; false when none is due.
+    fn measure_next(&self) -> Result<bool> {
+        let (tables, grid, (cell, is_unknown)) = {
+            let Figures { tables, tally, .. } = &mut *self.figures.borrow_mut();
+            let Some(due) = (self.is_master() && !tables.is_empty()).then(|| tally.next_due()).flatten() else {
+                return Ok(false);
+            };
+            (Rc::clone(tables), tally.grid(), due)
+        };
+        let BucketRange { first, last } = grid.buckets_of(cell);
+        let is_here = |bucket| self.storage.guard.borrow().is_readable(bucket);
+        let (mut size, owned) = (Size::default(), (first..=last).filter(|bucket| is_here(*bucket)).count());
+        for layout in tables.iter() {
+            let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, BucketRange { first, last }), true);
+            let bytes = if is_on_disk(layout) { &mut size.disk } else { &mut size.memory };
+            while has_more {
+                let began_ns = clock::precise_ns();
+                has_more = sweep.next(layout, |tuple| {
+                    *bytes += u64::from(is_here(crud::row::bucket_of_stored(tuple)?))
+                        * (tuple.len() as u64 + overhead(layout));
+                    Ok(())
+                })?;
+                self.rest(began_ns, is_unknown || is_on_disk(layout));
+            }
+        }
+        let Figures { tally, corrected, .. } = &mut *self.figures.borrow_mut();
+        if let Some(supposed) = tally.measured(cell, owned as u32, size) {
+            *corrected = (corrected.0 + supposed.total(), corrected.1 + size.total());
+        }
+        Ok(true)
+    }
+
+    fn rest(&self, began_ns: u64, is_urgent: bool) {
+        self.worked_ns.set(self.worked_ns.get() + clock::precise_ns() - began_ns);
+        if self.worked_ns.get() >= SLICE_NS {
+            // Most of a very long slice was another process's time.
+            fiber::sleep(
+                self.worked_ns.take().min(5 * SLICE_NS) as f64 / 1e9 * if is_urgent { REST_URGENT } else { REST },
+            );
+        }
+    }
+
+    fn keep(&self) -> Result<()> {
+        let state = self.node.state();
+        let master = &state.topology.replicaset(&state.topology.instance(&self.node.me.name)?.replicaset)?.master;
+        if let Some(master) = master.as_ref().filter(|master| state.has_tiers() && **master != self.node.me.name) {
+            let census = ask(self.node, master, 0)?;
+            let mut figures = self.figures.borrow_mut();
+            figures.tally.adopt(&census.readings);
+            figures.bytes = None;
+        }
+        let mut figures = self.figures.borrow_mut();
+        let readings: Vec<Reading> =
+            figures.tally.readings().into_iter().map(|(cell, size, _)| (cell, size, None)).collect();
+        if readings != figures.kept && readings.iter().map(|(_, size, _)| size.total()).sum::<u64>() >= KEPT_BYTES_MIN {
+            folder::keep_note(&restart::data_folder()?, FILE_NAME, &compact(&readings)?)?;
+            figures.kept = readings;
+        }
+        Ok(())
+    }
+}

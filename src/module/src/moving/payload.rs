@@ -1,0 +1,190 @@
+//! Rows as they travel.
+//!
+//! A payload is a MessagePack array of `[bucket, [[table id, truncation, [tuple, ...]], ...]]`, where the truncation is
+//! the last one of the table that the rows have seen. The two sides apply the catalog at different times: rows from
+//! before a truncation must not come back behind it, and rows from after it must not go with it.
+//!
+//! Such an entry replaces all rows of its table in its bucket. With `true` as a fourth element the other rows stay, and a
+//! fifth lists keys to delete.
+
+use super::sweep::{self, SLICE_BYTES, bucket_key, key_of};
+use crate::host::{IteratorKind, Space};
+use crate::storage::tracker::RowKey;
+use crate::storage::truncation;
+use crud::Layout;
+use crud::rebucket::write_with_bucket;
+use crud::row::bucket_of_stored;
+use model::msgpack::{write_array_len, write_bool, write_uint};
+use model::{BucketId, Code, Error, Result, TableId};
+use std::sync::Arc;
+
+/// What a payload may have for an instance that takes whole buckets only: all of it is one message.
+const WHOLE_BYTES_MAX: usize = 255 << 20;
+
+/// What the receiver's build takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Whole buckets.
+    Buckets,
+    /// Also buckets in parts.
+    Parts,
+    /// Also single rows, and keys to delete.
+    Rows,
+}
+
+/// The last row of a payload that ended within a bucket.
+#[derive(Clone, Debug)]
+struct Last {
+    table: TableId,
+    key: Vec<u8>,
+}
+
+/// Where reading goes on in a list of buckets.
+#[derive(Clone, Debug, Default)]
+pub struct Place {
+    /// The number of the bucket in the list.
+    pub at: usize,
+    behind: Option<Last>,
+}
+
+/// Rows on their way out.
+pub struct Payload {
+    pub reach: Reach,
+    bytes: Vec<u8>,
+    /// The buckets in it.
+    count: usize,
+    /// The size at which reading stops.
+    bytes_max: usize,
+}
+
+impl Payload {
+    pub fn new(reach: Reach) -> Self {
+        Self { reach, bytes: Vec::new(), count: 0, bytes_max: 0 }
+    }
+
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn write(&self, out: &mut Vec<u8>) {
+        write_array_len(out, self.count);
+        out.extend_from_slice(&self.bytes);
+    }
+
+    /// Adds a row as it is now, or that it is gone. Yields for vinyl.
+    pub fn add_changed(&mut self, RowKey { table, key, bucket }: &RowKey) -> Result<()> {
+        match Space(*table).get(0, key) {
+            Ok(Some(tuple)) => self.add_tuple(*table, *bucket, &tuple.to_vec()),
+            Ok(None) => self.add(*table, *bucket, None, Some(key)),
+            Err(error) if error.code == Code::NoSuchTable => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Adds a tuple for this bucket.
+    pub fn add_tuple(&mut self, table: TableId, bucket: BucketId, tuple: &[u8]) -> Result<()> {
+        self.add(table, bucket, Some(tuple), None)
+    }
+
+    fn add(&mut self, table: TableId, bucket: BucketId, tuple: Option<&[u8]>, key: Option<&[u8]>) -> Result<()> {
+        let list = |out: &mut Vec<u8>, item: Option<&[u8]>| {
+            write_array_len(out, item.iter().len());
+            item.map_or(Ok(()), |stored| write_with_bucket(stored, bucket, out))
+        };
+        self.begin_bucket(bucket, 1);
+        write_array_len(&mut self.bytes, 5);
+        write_uint(&mut self.bytes, table.into());
+        write_uint(&mut self.bytes, truncation::seen(table));
+        list(&mut self.bytes, tuple)?;
+        write_bool(&mut self.bytes, true);
+        list(&mut self.bytes, key)
+    }
+
+    fn begin_bucket(&mut self, bucket: BucketId, entries: usize) {
+        write_array_len(&mut self.bytes, 2);
+        write_uint(&mut self.bytes, bucket.into());
+        write_array_len(&mut self.bytes, entries);
+        self.count += 1;
+    }
+
+    /// Reads on from `place` for a slice, or until the buckets are over. Does not yield, but for vinyl tables.
+    ///
+    /// Errors: `LimitExceeded` for a bucket that is too large to go whole; what Tarantool says.
+    pub fn read(&mut self, buckets: &[BucketId], place: &mut Place) -> Result<()> {
+        let layouts = sweep::sharded_tables()?;
+        self.bytes_max = self.size() + SLICE_BYTES;
+        while let Some(&bucket) = buckets.get(place.at).filter(|_| self.size() < self.bytes_max) {
+            place.behind = self.read_bucket(&layouts, bucket, place.behind.take())?;
+            if place.behind.is_none() {
+                place.at += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the rows of one bucket, and says behind which one it ended if there may be more.
+    fn read_bucket(&mut self, layouts: &[Arc<Layout>], bucket: BucketId, behind: Option<Last>) -> Result<Option<Last>> {
+        let (mut tables, mut count, mut last) = (Vec::new(), 0, None);
+        let first = behind.as_ref().map_or(0, |behind| behind.table);
+        for layout in layouts.iter().filter(|layout| layout.table.id >= first) {
+            let id = layout.table.id;
+            let behind = behind.as_ref().filter(|behind| behind.table == id);
+            let (mut rows, mut row_count) = (Vec::new(), 0);
+            last = self.read_table(layout, bucket, behind, tables.len(), (&mut rows, &mut row_count))?;
+            let goes_on = behind.is_some() || self.reach == Reach::Rows;
+            write_array_len(&mut tables, if goes_on { 4 } else { 3 });
+            write_uint(&mut tables, id.into());
+            write_uint(&mut tables, truncation::seen(id));
+            write_array_len(&mut tables, row_count);
+            tables.append(&mut rows);
+            if goes_on {
+                write_bool(&mut tables, true);
+            }
+            count += 1;
+            if last.is_some() {
+                break;
+            }
+        }
+        self.begin_bucket(bucket, count);
+        self.bytes.append(&mut tables);
+        Ok(last)
+    }
+
+    /// Reads rows of a bucket from one table, beside the given number of bytes of others.
+    fn read_table(
+        &self,
+        layout: &Layout,
+        bucket: BucketId,
+        behind: Option<&Last>,
+        others: usize,
+        (rows, count): (&mut Vec<u8>, &mut usize),
+    ) -> Result<Option<Last>> {
+        let space = Space(layout.table.id);
+        let mut tuples = match behind {
+            None => space.iterate(0, IteratorKind::Eq, &bucket_key(bucket))?,
+            Some(behind) => space.iterate(0, IteratorKind::Gt, &behind.key)?,
+        };
+        let bytes_max = if self.reach == Reach::Buckets { WHOLE_BYTES_MAX } else { self.bytes_max };
+        loop {
+            let start = rows.len();
+            if !tuples.copy_next(rows)? {
+                return Ok(None);
+            }
+            if behind.is_some() && bucket_of_stored(&rows[start..])? != bucket {
+                rows.truncate(start);
+                return Ok(None);
+            }
+            *count += 1;
+            if self.bytes.len() + others + rows.len() < bytes_max {
+                continue;
+            }
+            if self.reach == Reach::Buckets {
+                let mib = WHOLE_BYTES_MAX >> 20;
+                let message = format!("bucket {bucket} has more than the {mib} MiB that go at once");
+                return Err(Error::new(Code::LimitExceeded, message));
+            }
+            let key = key_of(layout, &rows[start..])?;
+            return Ok(Some(Last { table: layout.table.id, key }));
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! `picodata.peer.leavers`: how much a relocation would send from here, for a dry run. It reads the tables.
+
+use crate::host::{Call, Deadline, fiber};
+use crate::moving::sweep::{ALL_BUCKETS, Sweep};
+use crate::node;
+use crate::storage;
+use crud::batch::no_such_table;
+use crud::row::bucket_of_stored;
+use model::{Code, Error, ReplicasetName, Result, TableId, Tiering};
+use std::collections::BTreeMap;
+use wire::message::{decode, encode};
+
+/// Takes tables with their next tierings, and milliseconds; returns bytes by destination.
+pub const DOOR: &str = "picodata.peer.leavers";
+
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let (tierings, timeout_ms): (Vec<(TableId, Tiering)>, u64) = decode(call.args())?;
+    let (state, storage, deadline) = (node::get()?.state(), storage::get()?, Deadline::after_ms(timeout_ms));
+    let (tables, mut bytes) = (storage.tables(), BTreeMap::<&ReplicasetName, usize>::new());
+    for (table, next) in tierings {
+        let layout = tables.get(table).ok_or_else(|| no_such_table(table))?;
+        let mut count = |tuple: &[u8]| {
+            let (from, to) = (bucket_of_stored(tuple)?, layout.bucket_by(&next, tuple)?);
+            if let Some(owner) =
+                state.placement.owner(to).filter(|_| from != to && storage.guard.borrow().is_readable(from))
+            {
+                *bytes.entry(owner).or_default() += tuple.len();
+            }
+            Ok(())
+        };
+        let mut sweep = Sweep::new(table, ALL_BUCKETS);
+        while sweep.next(layout, &mut count)? {
+            if deadline.has_passed() {
+                return Err(Error::new(Code::Timeout, "time ran out while rows were counted"));
+            }
+            fiber::sleep_zero();
+        }
+    }
+    call.reply(&encode(&bytes)?)
+}

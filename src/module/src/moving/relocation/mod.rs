@@ -1,0 +1,107 @@
+//! A master's part in a relocation, whose phases `catalog::relocation` describes.
+
+pub mod estimate;
+pub mod receiver;
+mod sender;
+
+use super::sweep::{self, ALL_BUCKETS};
+use super::{check_tenure, troubles};
+use crate::host::{Deadline, failpoint, fiber};
+use crate::node::Node;
+use crate::storage;
+use catalog::relocation::Stage;
+use catalog::{Op, Relocation, State, Upkeep};
+use crud::Layout;
+use model::{Code, Error, ReplicasetName, Result};
+pub use sender::progress;
+use sharding::Tenure;
+use std::cell::Cell;
+use std::sync::Arc;
+use troubles::Subject;
+
+const CALL_TIMEOUT_MS: u64 = 10_000;
+/// How soon a step that failed is tried again, unless the catalog changes first.
+const RETRY_MS: u64 = 100;
+
+thread_local! {
+    static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// One master, in one tenure, in one relocation.
+struct Party {
+    node: &'static Node,
+    id: u64,
+    replicaset: ReplicasetName,
+    tenure: Tenure,
+}
+
+/// The catalog changed, on a master.
+pub(super) fn on_change(node: &'static Node, state: &State, tenure: &Tenure, replicaset: &ReplicasetName) {
+    let is_due = |relocation: &&Relocation| !IS_RUNNING.get() && state.awaited(relocation).contains(replicaset);
+    let Some(relocation) = state.placement.relocation.as_ref().filter(is_due) else { return };
+    let party = Party { node, id: relocation.id, replicaset: replicaset.clone(), tenure: tenure.clone() };
+    let spawned = fiber::spawn("pico_relocation", move || {
+        party.run();
+        IS_RUNNING.set(false);
+        if !fiber::is_cancelled() {
+            super::on_change(node, &node.state());
+        }
+    });
+    IS_RUNNING.set(spawned.inspect_err(|error| log::warn!("relocation: no fiber: {error}")).is_ok());
+}
+
+fn relocating_tables() -> Result<Vec<Arc<Layout>>> {
+    Ok(sweep::sharded_tables()?.into_iter().filter(|layout| layout.table.is_relocating()).collect())
+}
+
+impl Party {
+    /// Errors: `Conflict` when the relocation or the tenure is over.
+    fn relocation(&self) -> Result<Relocation> {
+        check_tenure(self.node, &self.tenure)?;
+        let relocation = self.node.state().placement.relocation.clone().filter(|relocation| relocation.id == self.id);
+        relocation.ok_or_else(|| Error::new(Code::Conflict, "the relocation is over"))
+    }
+
+    fn run(&self) {
+        while let Ok(relocation) = self.relocation() {
+            let step = match relocation.is_undecided() {
+                true => sender::run(self),
+                false if self.node.state().awaited(&relocation).contains(&self.replicaset) => {
+                    self.clean(relocation.stage())
+                }
+                false => return,
+            };
+            match step {
+                Err(error) if self.relocation().is_ok_and(|now| now.is_undecided() == relocation.is_undecided()) => {
+                    self.rest(&error)
+                }
+                _ => troubles::clear(Subject::Relocation),
+            }
+        }
+    }
+
+    fn rest(&self, error: &Error) {
+        troubles::note(Subject::Relocation, error);
+        self.node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
+    }
+
+    fn say_done(&self, stage: Stage, deadline: Deadline) -> Result<()> {
+        let done = Upkeep::PhaseDone { stage, replicaset: self.replicaset.clone(), tenure: self.tenure.clone() };
+        self.node.propose(Op::Upkeep(done), deadline).map(drop)
+    }
+
+    /// Deletes the copies that nobody may see, once the scans that began before the decision are over.
+    fn clean(&self, stage: Stage) -> Result<()> {
+        storage::get()?.await_scans()?;
+        failpoint::reach("relocation.cleaning");
+        receiver::exclusively(|| {
+            sweep::delete(
+                &relocating_tables()?,
+                ALL_BUCKETS,
+                |layout, tuple| !layout.shows(tuple),
+                || self.relocation().map(drop),
+            )
+        })?;
+        self.say_done(stage, Deadline::after_ms(CALL_TIMEOUT_MS))
+    }
+}

@@ -1,0 +1,87 @@
+//! `picodata.peer.relocate`: rows from another tier, stored where nobody sees them before the switch.
+
+use super::CALL_TIMEOUT_MS;
+use crate::host::{Call, Deadline, Exclusive, failpoint};
+use crate::local::memory;
+use crate::moving::sweep::Sweep;
+use crate::moving::{check_tenure, intake};
+use crate::node::{self, Node};
+use crate::replication::acks;
+use crate::storage::{self, relocating};
+use catalog::relocation::{Envelope, Gate};
+use crud::batch::no_such_table;
+use governor::FILL_PERCENT;
+use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::rc::Rc;
+use wire::message::{decode, encode};
+
+pub const DOOR: &str = "picodata.peer.relocate";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Content<'a> {
+    /// Delete the sender's copies among the rows of the next slice. The answer is where to go on.
+    Wipe(Sweep),
+    /// A payload.
+    Rows(#[serde(borrow)] &'a serde_bytes::Bytes),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Parcel<'a> {
+    pub envelope: Envelope,
+    /// The sender's catalog version.
+    pub version: u64,
+    #[serde(borrow)]
+    pub content: Content<'a>,
+}
+
+thread_local! {
+    static GATE: RefCell<Gate> = RefCell::default();
+    static TURN: Result<Rc<Exclusive>> = Exclusive::new("other rows from another tier");
+}
+
+/// Runs what writes copies, one at a time.
+pub(super) fn exclusively<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+    TURN.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
+}
+
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let (node, args) = (node::get()?, call.copy());
+    let [Parcel { envelope, version, content }] = decode(&args)?;
+    node.wait_for(Deadline::after_ms(CALL_TIMEOUT_MS), "the sender's catalog", |state| {
+        (state.version >= version).then_some(())
+    })?;
+    let next = exclusively(|| {
+        check_tenure(node, &envelope.to.1)?;
+        GATE.with_borrow_mut(|gate| gate.admit(&node.state(), &envelope))?;
+        match content {
+            Content::Wipe(sweep) => wipe(node, &envelope, sweep),
+            Content::Rows(payload) => {
+                check_room(node, &envelope)?;
+                intake::store(payload)?;
+                failpoint::reach("relocation.stored");
+                Ok(None)
+            }
+        }
+    })?;
+    call.reply(&encode(&next)?)
+}
+
+fn wipe(node: &Node, envelope: &Envelope, mut sweep: Sweep) -> Result<Option<Sweep>> {
+    let (state, tables) = (node.state(), storage::get()?.tables());
+    let layout = tables.get(sweep.table).ok_or_else(|| no_such_table(sweep.table))?;
+    let source = |tuple: &[u8]| state.placement.owner(relocating::buckets(layout, tuple)?.0);
+    let has_more =
+        sweep.delete_next(layout, |tuple| !layout.shows(tuple) && source(tuple) == Some(&envelope.from.0))?;
+    acks::settle().map(|()| has_more.then_some(sweep))
+}
+
+fn check_room(node: &Node, envelope: &Envelope) -> Result<()> {
+    let quota = node.state().topology.memory_of(&envelope.to.0).unwrap_or(node.config.memtx_memory_bytes);
+    if memory::used()? < quota / 100 * FILL_PERCENT {
+        return Ok(());
+    }
+    Err(Error::new(Code::Storage, format!("{FILL_PERCENT}% of its memory is in use"))
+        .with_hint("end this with ALTER TABLE ... CANCEL MOVE, add a replicaset to its tier, and begin again"))
+}

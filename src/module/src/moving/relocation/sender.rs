@@ -1,0 +1,234 @@
+//! The master that rows leave: it sends each to the owner of its next bucket, and again when it changes.
+
+use super::receiver::{self, Content, Parcel};
+use super::{CALL_TIMEOUT_MS, Party, relocating_tables};
+use crate::host::{Deadline, failpoint, fiber};
+use crate::moving::payload::{Payload, Reach};
+use crate::moving::sweep::{ALL_BUCKETS, SLICE_BYTES, Sweep};
+use crate::moving::throttle;
+use crate::moving::troubles::{self, Subject};
+use crate::replication::acks;
+use crate::storage::tracker::{RowKey, Tracker};
+use crate::storage::{self, relocating};
+use catalog::relocation::{Envelope, Phase, Stage};
+use catalog::{Op, Relocation, State, Upkeep};
+use crud::Layout;
+use model::{BucketId, Code, Error, ReplicasetName, Result};
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use wire::message::{decode, encode};
+
+/// Changed rows that are read in one turn of the loop. A source that has no more has caught up.
+const CHANGED_MAX: usize = 512;
+/// So has one that has sent its changes this often in a row: they do not get fewer.
+const ROUNDS_MAX: u32 = 16;
+/// How long changes are gathered while other sources are still copying.
+const GATHER_MS: u64 = 10;
+/// How long tables stay sealed in the first attempt, and how often that doubles.
+const SEALED_MS: u64 = 200;
+const DOUBLINGS_MAX: u32 = 4;
+
+thread_local! {
+    static PARCELS: Cell<u64> = const { Cell::new(0) };
+    static PROGRESS: Cell<Option<(u64, u64, u64)>> = const { Cell::new(None) };
+}
+
+/// The latest relocation, with the bytes that were sent from here and about how many are to be.
+pub fn progress() -> Option<(u64, u64, u64)> {
+    PROGRESS.get()
+}
+
+struct Sender<'a> {
+    party: &'a Party,
+    /// The catalog at the beginning: no bucket of the destinations changes its owner.
+    state: Arc<State>,
+    tracker: Rc<Tracker>,
+    changed: BTreeSet<RowKey>,
+    /// What is read and not known to be stored. It is sent again in the same order, with whatever has come behind it.
+    outbox: BTreeMap<ReplicasetName, Payload>,
+}
+
+/// Works until the relocation is decided. After an error the copy begins again.
+pub(super) fn run(party: &Party) -> Result<()> {
+    let relocation = party.relocation()?;
+    let is_settled = |state: &State| !state.placement.moves.values().any(|record| relocation.involves(&record.tier));
+    party
+        .node
+        .wait_for(Deadline::NEVER, "moves", |state| (is_settled(state) || undecided(party).is_err()).then_some(()))?;
+    let (layouts, tracker) =
+        (relocating_tables()?, Tracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
+    layouts.iter().for_each(|layout| tracker.watch(layout.table.id));
+    tracker.await_writes(Deadline::after_ms(CALL_TIMEOUT_MS))?;
+    let mut sender =
+        Sender { party, state: party.node.state(), tracker, changed: BTreeSet::new(), outbox: BTreeMap::new() };
+    for to in sender.state.owners_in(&relocation.to) {
+        layouts.iter().try_for_each(|layout| sender.wipe(to, layout))?;
+    }
+    sender.copy(&layouts)?;
+    failpoint::reach("relocation.copied");
+    loop {
+        let stage = sender.follow()?;
+        sender.seal(stage)?;
+    }
+}
+
+fn undecided(party: &Party) -> Result<Relocation> {
+    Some(party.relocation()?)
+        .filter(Relocation::is_undecided)
+        .ok_or_else(|| Error::new(Code::Conflict, "the relocation is decided"))
+}
+
+fn sealed_ms(round: u32) -> u64 {
+    SEALED_MS << round.min(DOUBLINGS_MAX)
+}
+
+impl Sender<'_> {
+    /// Has a destination delete what an earlier attempt has sent: changes of that were not tracked.
+    fn wipe(&self, to: &ReplicasetName, layout: &Layout) -> Result<()> {
+        let mut next = Some(Sweep::new(layout.table.id, ALL_BUCKETS));
+        while let Some(sweep) = next {
+            next = decode(&self.deliver(to, &Content::Wipe(sweep), Deadline::NEVER)?)?;
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, layouts: &[Arc<Layout>]) -> Result<()> {
+        let (node, storage) = (self.party.node, storage::get()?);
+        let rows: u64 = layouts.iter().map(|layout| storage.row_count(layout.table.id)).sum::<Result<_>>()?;
+        let (mut seen, mut sent) = (0, 0);
+        for layout in layouts {
+            let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, ALL_BUCKETS), true);
+            while has_more {
+                undecided(self.party)?;
+                if throttle::await_turn(node, Deadline::after_ms(10 * GATHER_MS)).is_ok() {
+                    let before = sent;
+                    has_more = sweep.next(layout, |tuple| {
+                        seen += 1;
+                        let Some(bucket) = relocating::destination(layout, tuple) else { return Ok(()) };
+                        sent += tuple.len() as u64;
+                        self.payload_for(bucket)?.add_tuple(layout.table.id, bucket, tuple)
+                    })?;
+                    throttle::spend(&node.state(), (sent - before) as usize);
+                    PROGRESS.set(Some((
+                        self.party.id,
+                        sent,
+                        (sent as f64 * rows.max(seen) as f64 / seen.max(1) as f64) as u64,
+                    )));
+                }
+                self.send_changes(false, SLICE_BYTES / 2, Deadline::NEVER)?;
+                fiber::sleep_zero();
+            }
+        }
+        PROGRESS.set(Some((self.party.id, sent, sent)));
+        Ok(())
+    }
+
+    fn payload_for(&mut self, bucket: BucketId) -> Result<&mut Payload> {
+        let owner = self
+            .state
+            .placement
+            .owner(bucket)
+            .ok_or_else(|| Error::internal(format!("bucket {bucket} has no owner")))?;
+        Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(Reach::Rows)))
+    }
+
+    /// Sends the rows that have changed, but for payloads of less than `bytes_min`. Returns how many there were.
+    fn send_changes(&mut self, is_sealed: bool, bytes_min: usize, deadline: Deadline) -> Result<usize> {
+        self.changed.append(&mut self.tracker.take(is_sealed)?);
+        let count = self.changed.len();
+        while let Some(key) = self.changed.first().cloned() {
+            let payload = self.payload_for(key.bucket)?;
+            payload.add_changed(&key)?;
+            let is_full = payload.size() >= SLICE_BYTES;
+            self.changed.pop_first();
+            if is_full || (self.changed.len() + 1).is_multiple_of(CHANGED_MAX) {
+                self.flush(0, deadline)?;
+            }
+        }
+        self.flush(bytes_min, deadline).map(|()| count)
+    }
+
+    fn flush(&mut self, bytes_min: usize, deadline: Deadline) -> Result<()> {
+        while let Some((to, payload)) = self.outbox.iter().find(|(_, payload)| payload.size() >= bytes_min) {
+            let (to, mut rows) = (to.clone(), Vec::new());
+            payload.write(&mut rows);
+            self.deliver(&to, &Content::Rows(serde_bytes::Bytes::new(&rows)), deadline)?;
+            self.outbox.remove(&to);
+        }
+        Ok(())
+    }
+
+    /// Sends a parcel to whoever is master, until it is stored.
+    fn deliver(&self, to: &ReplicasetName, content: &Content<'_>, deadline: Deadline) -> Result<Vec<u8>> {
+        let Party { node, id, replicaset, tenure } = self.party;
+        let attempt = |state: &State| {
+            let receiver = state.topology.tenure(to).ok_or_else(|| Error::new(Code::NoMaster, "it has no master"))?;
+            let (master, number) = (receiver.instance.clone(), PARCELS.replace(PARCELS.get() + 1));
+            let envelope = Envelope {
+                relocation: *id,
+                from: (replicaset.clone(), tenure.clone()),
+                to: (to.clone(), receiver),
+                number,
+            };
+            let args = encode(&[Parcel { envelope, version: state.version, content: content.clone() }])?;
+            node.request(&master, receiver::DOOR, &args, deadline.min(Deadline::after_ms(CALL_TIMEOUT_MS)))
+        };
+        loop {
+            undecided(self.party)?;
+            match attempt(&node.state()) {
+                Err(error) if !deadline.has_passed() => {
+                    self.party.rest(&Error { message: format!("{to} takes no rows: {}", error.message), ..error });
+                }
+                answer => return answer.inspect(|_| troubles::clear(Subject::Relocation)),
+            }
+        }
+    }
+
+    /// Keeps the copy up to date until all sources have caught up.
+    fn follow(&mut self) -> Result<Stage> {
+        let (party, round) = (self.party, undecided(self.party)?.round);
+        // Users get the tables for longer than they have waited for them.
+        let not_before = Deadline::after_ms(if round == 0 { 0 } else { sealed_ms(round) });
+        let mut rounds = 0;
+        loop {
+            rounds = if self.send_changes(false, 0, Deadline::NEVER)? > CHANGED_MAX { rounds + 1 } else { 0 };
+            let relocation = undecided(party)?;
+            if relocation.phase == Phase::Sealing {
+                return Ok(relocation.stage());
+            }
+            let is_due = relocation.done.get(&party.replicaset) != Some(&party.tenure) && not_before.has_passed();
+            if is_due && (rounds == 0 || rounds > ROUNDS_MAX) {
+                party
+                    .say_done(relocation.stage(), Deadline::after_ms(CALL_TIMEOUT_MS))
+                    .unwrap_or_else(|error| party.rest(&error));
+            } else if rounds == 0 {
+                party.node.catalog.changed.wait(Deadline::after_ms(GATHER_MS));
+            }
+        }
+    }
+
+    /// Sends the rest. Returns only when the stage or the tenure is over: until then the copy may come to count.
+    fn seal(&mut self, stage: Stage) -> Result<()> {
+        let (party, (id, round, _)) = (self.party, stage);
+        let deadline = Deadline::after_ms(sealed_ms(round));
+        let is_over = || !party.relocation().is_ok_and(|relocation| relocation.stage() == stage);
+        let mut finish = || {
+            storage::get()?.seal(stage, deadline)?;
+            failpoint::reach("relocation.sealed");
+            // Once the seal is lifted, keys are not ripe at once.
+            self.send_changes(!is_over(), 0, deadline)?;
+            acks::settle()?;
+            party.say_done(stage, deadline)?;
+            party.node.wait_for(deadline, "the other sources", |_| is_over().then_some(()))
+        };
+        finish().unwrap_or_else(|error| troubles::note(Subject::Relocation, &error));
+        while !is_over() {
+            let reopened =
+                party.node.propose(Op::Upkeep(Upkeep::Reopen { id, round }), Deadline::after_ms(CALL_TIMEOUT_MS));
+            reopened.map_or_else(|error| party.rest(&error), drop);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Going through the rows of some buckets in slices, between which others run; and deleting rows that way.
+
+use crate::host::{IteratorKind, Space, Transaction, fiber};
+use crate::replication::acks;
+use crate::storage;
+use crud::row::bucket_of_stored;
+use crud::{Layout, RowWriter};
+use model::msgpack::{write_array_len, write_uint};
+use model::{BucketId, Result, TableId};
+use serde::{Deserialize, Serialize};
+use sharding::BucketRange;
+use std::sync::Arc;
+
+/// What one slice reads, and one transaction writes, at most: about a fifth of a millisecond, on the master and again on
+/// each replica, which users' writes may have to wait behind.
+const READ_ROWS: usize = 1_024;
+pub const WRITE_ROWS: usize = 128;
+pub const SLICE_BYTES: usize = 128 << 10;
+
+pub const ALL_BUCKETS: BucketRange = BucketRange { first: 1, last: BucketId::MAX };
+
+/// The tables whose rows lie in buckets, by their ids.
+pub fn sharded_tables() -> Result<Vec<Arc<Layout>>> {
+    let mut layouts: Vec<_> = storage::get()?.tables().iter().filter(|layout| layout.is_sharded()).cloned().collect();
+    layouts.sort_by_key(|layout| layout.table.id);
+    Ok(layouts)
+}
+
+pub fn bucket_key(bucket: BucketId) -> Vec<u8> {
+    let mut key = Vec::with_capacity(6);
+    write_array_len(&mut key, 1);
+    write_uint(&mut key, bucket.into());
+    key
+}
+
+pub fn key_of(layout: &Layout, tuple: &[u8]) -> Result<Vec<u8>> {
+    let mut key = Vec::with_capacity(32);
+    RowWriter::new(layout, 0).key_of_stored(tuple, &mut key).map(|()| key)
+}
+
+/// A place on the way through some buckets of a table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sweep {
+    pub table: TableId,
+    buckets: BucketRange,
+    behind: Option<serde_bytes::ByteBuf>,
+}
+
+impl Sweep {
+    pub fn new(table: TableId, buckets: BucketRange) -> Self {
+        Self { table, buckets, behind: None }
+    }
+
+    /// Visits the rows of the next slice; false when it was the last. Does not yield, but for vinyl.
+    ///
+    /// Errors: those of `visit`; what Tarantool says.
+    pub fn next(&mut self, layout: &Layout, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<bool> {
+        let mut tuples = match &self.behind {
+            None => Space(self.table).iterate(0, IteratorKind::Ge, &bucket_key(self.buckets.first))?,
+            Some(key) => Space(self.table).iterate(0, IteratorKind::Gt, key)?,
+        };
+        let (mut tuple, mut bytes) = (Vec::new(), 0);
+        while bytes < SLICE_BYTES {
+            tuple.clear();
+            if !tuples.copy_next(&mut tuple)? || bucket_of_stored(&tuple)? > self.buckets.last {
+                return Ok(false);
+            }
+            visit(&tuple)?;
+            bytes += tuple.len().max(SLICE_BYTES / READ_ROWS);
+        }
+        self.behind = Some(key_of(layout, &tuple)?.into());
+        Ok(true)
+    }
+
+    /// Deletes some rows of the next slice, which nobody else may write.
+    pub fn delete_next(&mut self, layout: &Layout, goes: impl Fn(&[u8]) -> bool) -> Result<bool> {
+        let mut keys = Vec::new();
+        let has_more = self
+            .next(layout, |tuple| if goes(tuple) { key_of(layout, tuple).map(|key| keys.push(key)) } else { Ok(()) })?;
+        for keys in keys.chunks(WRITE_ROWS) {
+            write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
+        }
+        Ok(has_more)
+    }
+}
+
+/// Runs one transaction and waits for the members in sync, so that they never fall behind by more.
+pub fn write(statements: impl FnOnce() -> Result<()>) -> Result<()> {
+    let transaction = Transaction::begin()?;
+    statements()?;
+    transaction.commit()?;
+    acks::await_in_sync()
+}
+
+/// Deletes rows of these buckets on all members in sync, for as long as `is_wanted` says so.
+pub fn delete(
+    layouts: &[Arc<Layout>],
+    buckets: BucketRange,
+    goes: impl Fn(&Layout, &[u8]) -> bool,
+    is_wanted: impl Fn() -> Result<()>,
+) -> Result<()> {
+    for layout in layouts {
+        let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, buckets), true);
+        while has_more {
+            is_wanted()?;
+            has_more = sweep.delete_next(layout, |tuple| goes(layout, tuple))?;
+            fiber::sleep_zero();
+        }
+    }
+    // An earlier attempt may have deleted rows here only.
+    acks::settle()
+}

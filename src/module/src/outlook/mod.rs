@@ -1,0 +1,172 @@
+//! The leader's outlook on its way to operators: it surveys the masters, sends all instances a bulletin with its questions,
+//! and answers `picodata.peer.outlook`.
+
+pub mod plan;
+
+use crate::host::side_by_side::{self, Task};
+use crate::host::{Call, Deadline, Event, clock};
+use crate::moving::meter;
+use crate::node::{self, Node};
+use catalog::{Entry, Op, Replicaset, State};
+use governor::outlook::{Outlook, Pace, Work};
+use governor::{Leader, View};
+use model::{Code, Error, ReplicasetName, Result};
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use wire::message::{decode, encode};
+
+/// Takes an operation or nil; returns the outlook after it, and the bytes a second of the latest moves.
+pub const DOOR: &str = "picodata.peer.outlook";
+
+/// A bulletin is made this often while the catalog changes, and otherwise.
+const BUSY_S: f64 = 0.1;
+const CALM_S: f64 = 0.5;
+/// One that was heard longer ago is of no use.
+const HEARD_S_MAX: f64 = 2.0;
+/// How long a command waits for `status` to show it.
+const ECHO_MS: u64 = 500;
+const WORK_MAX: usize = 200;
+const FIBERS_MAX: usize = 64;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Bulletin {
+    /// The catalog version that it is about.
+    version: u64,
+    pub work: Vec<Work>,
+    /// For each replicaset the bytes of memory that its master uses, and those of its buckets.
+    pub bytes: BTreeMap<ReplicasetName, (u64, u64)>,
+}
+
+thread_local! {
+    /// The latest bulletin as it travels, and when it was made or heard.
+    static HEARD: RefCell<(Vec<u8>, f64)> = const { RefCell::new((Vec::new(), f64::NEG_INFINITY)) };
+    static NEWS: Result<Rc<Event>> = Event::new().map(Rc::new);
+    static OFFICE: RefCell<Weak<Office>> = const { RefCell::new(Weak::new()) };
+}
+
+/// What a leader keeps for this.
+pub struct Office {
+    node: &'static Node,
+    leader: Rc<RefCell<Leader>>,
+    pace: RefCell<Pace>,
+    /// The catalog version and the time of the last bulletin.
+    published: RefCell<(u64, f64)>,
+}
+
+impl Office {
+    pub fn open(node: &'static Node, leader: Rc<RefCell<Leader>>) -> Rc<Self> {
+        let office = Rc::new(Self { node, leader, pace: RefCell::default(), published: RefCell::default() });
+        OFFICE.set(Rc::downgrade(&office));
+        office
+    }
+
+    /// Asks all masters at the same time. Returns whether the sizes of all buckets are known.
+    pub fn survey(&self) -> bool {
+        let (node, state) = (self.node, self.node.state());
+        let ask = |replicaset: &Replicaset| -> Option<Task<_>> {
+            let (name, master) = (replicaset.name.clone(), replicaset.master.clone().filter(|_| state.has_tiers())?);
+            state.topology.instances.get(&master).filter(|master| master.is_online())?;
+            let known = self.leader.borrow().survey().masters.get(&name).map_or(0, |census| census.revision);
+            Some(Box::new(move || Some((name, meter::ask(node, &master, known).ok()?))))
+        };
+        let answers =
+            side_by_side::run("pico_survey", FIBERS_MAX, state.topology.replicasets.values().filter_map(ask).collect());
+        let mut leader = self.leader.borrow_mut();
+        leader.surveyed(&node.state(), answers.into_iter().flatten().flatten());
+        leader
+            .survey()
+            .tiers
+            .iter()
+            .all(|(tier, cells)| !cells.known.contains(&None) || state.placement.map(tier).is_none())
+    }
+
+    /// Makes a bulletin if one is due.
+    pub fn publish(&self, view: &View<'_>) {
+        let (version, now_s, (last, at_s)) = (view.state.version, clock::now_s(), *self.published.borrow());
+        if now_s - at_s < if last == version { CALM_S } else { BUSY_S } {
+            return;
+        }
+        self.published.replace((version, now_s));
+        let Outlook { mut work, bytes, .. } = Outlook::of(view);
+        work.truncate(WORK_MAX);
+        self.pace.borrow_mut().follow(&mut work, (now_s * 1e3) as u64);
+        let masters = view.survey.masters.iter();
+        let bytes = masters
+            .map(|(name, census)| (name.clone(), (census.used_bytes, bytes.get(name).copied().unwrap_or(0))))
+            .collect();
+        hear(&encode(&Bulletin { version, work, bytes }).unwrap_or_default());
+    }
+}
+
+pub fn hear(bulletin: &[u8]) {
+    HEARD.set((bulletin.to_vec(), clock::now_s()));
+    NEWS.with(|news| news.iter().for_each(|news| news.notify_all()));
+}
+
+pub fn tell() -> Vec<u8> {
+    HEARD.with_borrow(|(bulletin, _)| bulletin.clone())
+}
+
+fn heard() -> Option<Bulletin> {
+    HEARD.with_borrow(|(bulletin, at_s)| decode(bulletin).ok().filter(|_| clock::now_s() - at_s < HEARD_S_MAX))
+}
+
+/// What the leader said last. Its work is never empty while the leader has not seen what this instance has.
+pub fn bulletin(state: &State) -> Bulletin {
+    let topology = &state.topology;
+    let instances = topology.instances.values().map(|instance| topology.part_version(instance));
+    let changed = instances.chain(topology.tiers.values().map(|tier| tier.version)).max().unwrap_or(0);
+    let is_moving = state.placement.relocation.is_some() || !state.placement.moves.is_empty();
+    let review = |waits, why: &str| vec![Work { name: "review".into(), why: why.into(), waits, ..Work::default() }];
+    match heard() {
+        Some(heard) if heard.work.is_empty() && (heard.version < changed || is_moving) => {
+            Bulletin { work: review(false, "the leader is looking at the latest change"), ..heard }
+        }
+        Some(heard) => heard,
+        None => Bulletin {
+            work: review(true, "waits: no leader has told this instance what is to be done"),
+            ..Bulletin::default()
+        },
+    }
+}
+
+/// Waits a moment for a bulletin about this version of the catalog.
+pub fn await_bulletin(version: u64) {
+    let is_there = || heard().filter(|heard| heard.version >= version).map(drop);
+    // The change holds whether or not one comes.
+    let _ =
+        NEWS.with(Clone::clone).and_then(|news| news.wait_until(Deadline::after_ms(ECHO_MS), "the leader", is_there));
+}
+
+/// Asks the leader for the outlook, as it would be after an operation.
+///
+/// Errors: what the operation would be refused with; `NoLeader`.
+pub fn ask(node: &Node, after: Option<&Op>, deadline: Deadline) -> Result<(Outlook, Option<u64>)> {
+    node.catch_up(deadline)?;
+    let state = node.state();
+    let leader = node.raft.leader().and_then(|id| state.topology.instance_by_raft_id(id)).ok_or_else(no_leader)?;
+    decode(&node.request(&leader.name, DOOR, &encode(&[after])?, deadline)?)
+}
+
+fn no_leader() -> Error {
+    Error::new(Code::NoLeader, "the cluster has no Raft leader just now")
+}
+
+/// The catalog as it would be. Errors: what the operation is refused with.
+pub fn state_after(state: &State, op: Op) -> Result<State> {
+    let mut after = state.clone();
+    after.apply(state.index + 1, &Entry::new(op)).into_result().map(|_| after)
+}
+
+pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let [op]: [Option<Op>; 1] = decode(call.args())?;
+    let (node, office) = (node::get()?, OFFICE.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
+    office.survey();
+    let state = node.state();
+    let after = op.map(|op| state_after(&state, op)).transpose()?;
+    let view = office.leader.borrow_mut().look(&state, governor::Raft::default(), clock::since_boot_ns());
+    let outlook = Outlook::of(&View { state: after.as_ref().unwrap_or(&state), ..view });
+    call.reply(&encode(&(outlook, office.pace.borrow().bytes_per_s))?)
+}

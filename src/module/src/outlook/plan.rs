@@ -1,0 +1,105 @@
+//! What `picodata.plan()` and dry runs answer.
+
+use crate::host::Deadline;
+use crate::host::side_by_side::{self, Task};
+use crate::moving::relocation::estimate;
+use crate::node::Node;
+use catalog::{Op, Setting, State};
+use governor::outlook::Shipment;
+use model::{Code, Error, ReplicasetName, Result};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use wire::message::{decode, encode};
+
+/// The speed that is supposed until the leader has seen moves.
+const BYTES_PER_S: u64 = 20 << 20;
+const FIBERS_MAX: usize = 64;
+
+#[derive(Serialize)]
+pub struct Plan {
+    moves: Vec<Shipment>,
+    bytes: u64,
+    seconds: u64,
+    /// Why there are these moves, or none.
+    reasons: Vec<String>,
+    /// All of it for people.
+    pub lines: Vec<String>,
+    /// Why the rows of those who leave fit nowhere.
+    #[serde(skip)]
+    pub overflow: Option<Error>,
+}
+
+fn mib(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
+impl Plan {
+    /// The moves that are to come, with those of an operation that is not carried out.
+    ///
+    /// Errors: what it would be refused with; `NoLeader`; `NotReady` during an upgrade.
+    pub fn after(node: &'static Node, op: Option<&Op>, deadline: Deadline) -> Result<Plan> {
+        if !node.state().has_tiers() {
+            return Err(Error::new(Code::NotReady, "there are no plans before all instances run this version"));
+        }
+        let (mut outlook, measured) = super::ask(node, op, deadline)?;
+        let state = node.state();
+        let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
+        if state.placement.relocation.is_none() {
+            outlook.moves.extend(leavers(node, &after, deadline)?);
+        }
+        let bound = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|bound| *bound > 0);
+        let speed = measured.unwrap_or(BYTES_PER_S).min(bound.unwrap_or(u64::MAX));
+        let bytes: u64 = outlook.moves.iter().map(|shipment| shipment.bytes).sum();
+        let line = |Shipment { from, to, buckets, bytes }: &Shipment| {
+            let buckets = buckets
+                .map_or_else(String::new, |count| format!(" in {count} bucket{}", if count == 1 { "" } else { "s" }));
+            format!("{}{buckets} from {from} to {to}", mib(*bytes))
+        };
+        let seconds = bytes.div_ceil(speed);
+        let total = match outlook.moves.is_empty() {
+            true => "no moves are planned".into(),
+            false => format!("{} in all: about {seconds} s at {}/s", mib(bytes), mib(speed)),
+        };
+        let work = outlook.work.iter().map(|work| format!("{}: {}", work.name, work.why));
+        let reasons: Vec<String> =
+            work.chain(outlook.reasons.into_iter().filter(|_| outlook.moves.is_empty())).collect();
+        let overflow = outlook
+            .overflow
+            .iter()
+            .find(|(name, _)| after.topology.is_draining(name) && !state.topology.is_draining(name));
+        let overflow = overflow.map(|(name, bytes)| {
+            let message = format!(
+                "{} of {name} would fit nowhere below {}% of the others' memory",
+                mib(*bytes),
+                governor::FILL_PERCENT
+            );
+            Error::new(Code::LimitExceeded, message).with_hint("add a replicaset first, or expel fewer instances")
+        });
+        let lines = outlook.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();
+        Ok(Plan { moves: outlook.moves, bytes, seconds, reasons, lines, overflow })
+    }
+}
+
+/// What the relocation in this catalog would send.
+fn leavers(node: &'static Node, state: &State, deadline: Deadline) -> Result<Vec<Shipment>> {
+    let Some(relocation) = &state.placement.relocation else { return Ok(Vec::new()) };
+    let tierings: Vec<_> =
+        state.schema.public_tables().filter_map(|table| Some((table.id, table.location.shadow.as_ref()?))).collect();
+    let args = encode(&(tierings, (deadline.left_s() * 1e3) as u64))?;
+    let ask = |from: &ReplicasetName| -> Task<Result<Vec<Shipment>>> {
+        let (from, master, args) = (from.to_string(), state.topology.tenure(from), args.clone());
+        Box::new(move || {
+            let master = master
+                .ok_or_else(|| Error::new(Code::NoMaster, format!("replicaset {from} has no master just now")))?;
+            let bytes: BTreeMap<String, u64> =
+                decode(&node.request(&master.instance, estimate::DOOR, &args, deadline)?)?;
+            Ok(bytes.into_iter().map(|(to, bytes)| Shipment { from: from.clone(), to, buckets: None, bytes }).collect())
+        })
+    };
+    let answers = side_by_side::run(
+        "pico_leavers",
+        FIBERS_MAX,
+        state.owners_in(&relocation.from).into_iter().map(ask).collect(),
+    )?;
+    Ok(answers.into_iter().collect::<Result<Vec<_>>>()?.concat())
+}

@@ -1,0 +1,81 @@
+//! Statements about tiers and rules, carried out.
+
+use crate::host::Deadline;
+use crate::node::{self, Node};
+use crate::outlook;
+use crate::outlook::plan::Plan;
+use crate::router;
+use catalog::{Op, State};
+use model::{Code, Error, PlacementChange, Result, RoleId};
+use sql::front::statement::PlacementStatement;
+
+/// The statement says itself that its rows are still moving, this long before its time is over.
+const MARGIN_MS: u64 = 100;
+
+/// Returns the warnings, behind the plan for a dry run.
+///
+/// Errors: what the catalog refuses; `Cancelled`; `Unknown` when the rows have not moved by the deadline.
+pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) -> Result<Vec<String>> {
+    let (node, change) = (node::get()?, &statement.change);
+    let op = Op::ChangePlacement { change: change.clone(), by };
+    node.catch_up(deadline)?;
+    if matches!(change, PlacementChange::Relocate { .. }) {
+        node.wait_for(deadline, "another schema change", |state| state.schema.pending.is_none().then_some(()))?;
+    }
+    let before = node.state();
+    let after = outlook::state_after(&before, op.clone())?;
+    let warnings = warnings(&before, &after, change);
+    if statement.is_dry_run {
+        let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+        return Ok(Plan::after(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());
+    }
+    if after.placement.relocation.is_some() {
+        // Tasks that come meanwhile have to move too.
+        router::get()?.make_task_table(deadline)?;
+    }
+    let version = node.propose(op, deadline)?.version;
+    if statement.waits {
+        await_end(
+            node,
+            change,
+            version,
+            Deadline::after_ms(((deadline.left_s() * 1e3) as u64).saturating_sub(MARGIN_MS)),
+        )?;
+    }
+    outlook::await_bulletin(node.state().version);
+    Ok(warnings)
+}
+
+fn warnings(before: &State, after: &State, change: &PlacementChange) -> Vec<String> {
+    match change {
+        PlacementChange::Relocate { tables, change } => before.relocation_warnings(after, tables, change),
+        PlacementChange::DropTier { name, .. } => after
+            .topology
+            .instances_of(name)
+            .map(|instance| format!("instance {} is expelled with its tier", instance.name))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn await_end(node: &Node, change: &PlacementChange, version: u64, deadline: Deadline) -> Result<()> {
+    let is_over = |state: &State| match change {
+        PlacementChange::CreateTier { .. } => true,
+        PlacementChange::AlterTier { name, .. } => state.topology.tiers.get(name).is_none_or(|tier| {
+            let mut owners = state.topology.replicasets_of(name).filter(|of| state.placement.owns_any(&of.name));
+            owners.all(|owner| owner.in_sync.len() == tier.replication_factor as usize)
+        }),
+        PlacementChange::DropTier { name, .. } => state.topology.tiers.get(name).is_none_or(|tier| !tier.is_dropped),
+        PlacementChange::Relocate { .. } | PlacementChange::CancelMove { .. } => {
+            state.placement.relocation.as_ref().is_none_or(|relocation| relocation.id > version)
+        }
+    };
+    node.wait_for(deadline, "the rows", |state| is_over(state).then_some(())).map_err(|_| {
+        Error::new(Code::Unknown, format!("{change} is agreed on, and goes on after the statement's time"))
+            .with_hint("follow it with `picodata status`")
+    })?;
+    match node.state().placement.cancelled.contains(&version) {
+        true => Err(Error::new(Code::Cancelled, format!("{change} was cancelled: the rows are where they were"))),
+        false => Ok(()),
+    }
+}

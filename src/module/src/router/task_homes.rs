@@ -1,0 +1,131 @@
+//! In which tier a task lives. Its key says so; its id only names a bucket within each tier, so it is looked for.
+
+use super::tasks::send_to;
+use super::{Router, Snapshot, Target};
+use crate::host::Deadline;
+use crate::node;
+use crud::retry::Failure;
+use crud::wire::Op;
+use model::msgpack::Reader;
+use model::{BucketId, Code, Error, Result, RoleId, TierBuckets};
+use std::rc::Rc;
+use tasks::request::Request;
+use tasks::{Id, Task};
+use wire::message::encode;
+
+fn no_such_task(id: Id) -> Error {
+    Error::new(Code::NoSuchTask, format!("there is no task {id}"))
+}
+
+impl Snapshot {
+    /// The tier for tasks with this table and key, or with none. None when the table is gone: they stay where they are.
+    pub fn tier_of_tasks(&self, place: Option<(&str, &[u8])>) -> Option<&TierBuckets> {
+        let tasks = self.tasks.as_ref()?;
+        let Some((table, key)) = place.filter(|_| tasks.tiers.len() > 1) else {
+            return Some(&tasks.tier.as_ref()?.buckets);
+        };
+        let route = self.by_name.get(table)?;
+        match &route.layout.table.location.present {
+            Some(tiering) => route.writer().tier_of_key(tiering, key).ok(),
+            None => Some(&route.tier.as_ref()?.buckets),
+        }
+    }
+
+    pub fn tier_of_task(&self, task: &Task) -> Option<&TierBuckets> {
+        self.tier_of_tasks(task.table.as_deref().zip(task.key.as_ref().map(|key| key.as_slice())))
+    }
+
+    fn master_in(&self, tier: Option<&TierBuckets>, id: Id) -> Result<Rc<Target>, Failure> {
+        let tier = tier.ok_or_else(|| no_such_task(id));
+        tier.and_then(|tier| self.target(sharding::bucket_in(tier, id.home as u64))).map_err(Failure::NotSent)
+    }
+
+    /// Whether a transaction has sharded rows. Errors: `SchemaChanged` when they have changed their tier since it was made.
+    fn has_rows(&self, transaction: &[u8]) -> Result<bool> {
+        let mut operations = Op::read(&mut Reader::new(transaction))?.payload;
+        (0..operations.array_len()?).try_fold(false, |has_rows, _| {
+            let op = Op::read(&mut operations)?;
+            let layout = &self.table_by_id(op.table)?.layout;
+            crud::batch::check_location(layout, op.version)
+                .map_err(|error| Error { code: Code::SchemaChanged, ..error })?;
+            Ok(has_rows || layout.is_sharded())
+        })
+    }
+}
+
+impl Router {
+    /// Makes one attempt at a request.
+    pub(super) fn send_to_home(&self, by: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>, Failure> {
+        let (snapshot, id) = (self.snapshot(), request.id());
+        let send = |target: &Rc<Target>| send_to(target, by, request, deadline);
+        let target = match request {
+            Request::Submit(task) | Request::Deliver { outgoing: task, .. } => match snapshot.tier_of_task(task) {
+                None => self
+                    .holder_of(id, deadline)?
+                    .map_or_else(|| snapshot.master_in(snapshot.tier_of_tasks(None), id), Ok)?,
+                tier => snapshot.master_in(tier, id)?,
+            },
+            Request::Transact { operation, follow_ups, .. }
+                if !snapshot.has_rows(operation).map_err(Failure::NotSent)? =>
+            {
+                let tier = follow_ups.first().and_then(|task| snapshot.tier_of_task(task));
+                snapshot.master_in(tier.or(snapshot.tier_of_tasks(None)), id)?
+            }
+            // Their ids are made by `Id::in_bucket`.
+            Request::Transact { .. } | Request::Once { .. } | Request::Unclaim { .. } => {
+                snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(Failure::NotSent)?
+            }
+            Request::Exists(_) => return encode(&self.holder_of(id, deadline)?.is_some()).map_err(Failure::NotSent),
+            _ => return self.search(id, deadline, send),
+        };
+        send(&target)
+    }
+
+    /// The replicaset that has a row with this id.
+    pub fn holder_of(&self, id: Id, deadline: Deadline) -> Result<Option<Rc<Target>>, Failure> {
+        let has_it = |target: &Rc<Target>| match send_to(target, model::access::ADMIN, &Request::Exists(id), deadline)?
+        {
+            answer if Reader::new(&answer).bool() == Ok(false) => Err(Failure::Refused(no_such_task(id), 0)),
+            _ => Ok(Rc::clone(target)),
+        };
+        match self.search(id, deadline, has_it) {
+            Err(Failure::Refused(error, _)) if error.code == Code::NoSuchTask => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Asks the owner of the task's bucket in one tier after the other, until one knows the task.
+    pub fn search<T>(
+        &self,
+        id: Id,
+        deadline: Deadline,
+        ask: impl Fn(&Rc<Target>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (snapshot, node) = (self.snapshot(), node::get().map_err(Failure::NotSent)?);
+        let tiers = snapshot.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
+        let (mut absence, mut doubt) = (Failure::Refused(no_such_task(id), 0), None);
+        for tier in tiers {
+            match ask(&snapshot.master_in(Some(&tier.buckets), id)?) {
+                Err(failure @ Failure::Refused(Error { code: Code::NoSuchTask | Code::StaleToken, .. }, _)) => {
+                    absence = failure
+                }
+                Err(failure @ (Failure::Refused(..) | Failure::NotSent(_))) => {
+                    doubt = doubt.filter(is_final).or(Some(failure))
+                }
+                answer => return answer,
+            }
+        }
+        if doubt.is_none() && tiers.len() > 1 {
+            // It may have gone from a tier that was asked later to one that was asked earlier.
+            node.catch_up(deadline).map_err(Failure::NotSent)?;
+            let has_moved = self.snapshot().switched != snapshot.switched;
+            doubt =
+                has_moved.then(|| Failure::Refused(Error::new(Code::WrongBucket, "tasks have changed their tier"), 0));
+        }
+        Err(doubt.unwrap_or(absence))
+    }
+}
+
+fn is_final(failure: &Failure) -> bool {
+    matches!(crud::retry::next(failure.clone(), false), crud::retry::Next::Fail(_))
+}

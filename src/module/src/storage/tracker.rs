@@ -1,0 +1,117 @@
+//! The keys of rows that change while they are copied elsewhere.
+//!
+//! A trigger tells of a write before it is committed, and never of its rollback. So a key is *ripe*, and its row worth
+//! reading, only when the writes that were under way with it have ended.
+
+use super::underway::Barrier;
+use super::{Storage, watching};
+use crate::host::Deadline;
+use crud::{Layout, RowWriter};
+use model::{BucketId, Code, Error, Result, TableId};
+use sharding::BucketRange;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::{Rc, Weak};
+
+/// Keys that nobody has asked for, beyond which the copy has to begin again.
+const KEYS_MAX: usize = 1 << 18;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RowKey {
+    pub table: TableId,
+    /// Of the primary index.
+    pub key: Vec<u8>,
+    /// The bucket of the copy.
+    pub bucket: BucketId,
+}
+
+/// The bucket of a tuple's copy; None for one that is not copied.
+pub type Destination = fn(&Layout, &[u8]) -> Option<BucketId>;
+
+pub struct Tracker {
+    storage: &'static Storage,
+    buckets: BucketRange,
+    destination: Destination,
+    tables: RefCell<BTreeSet<TableId>>,
+    fresh: RefCell<BTreeSet<RowKey>>,
+    ripening: RefCell<(BTreeSet<RowKey>, Barrier)>,
+    has_missed: Cell<bool>,
+}
+
+thread_local! {
+    static TRACKERS: RefCell<Vec<Weak<Tracker>>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Tracker {
+    /// Tracks rows in these buckets, of the tables that `watch` names, until it is dropped.
+    pub fn new(storage: &'static Storage, buckets: BucketRange, destination: Destination) -> Rc<Self> {
+        let (tables, fresh, ripening, has_missed) = Default::default();
+        let tracker = Rc::new(Self { storage, buckets, destination, tables, fresh, ripening, has_missed });
+        TRACKERS.with_borrow_mut(|all| all.push(Rc::downgrade(&tracker)));
+        tracker
+    }
+
+    pub fn watch(&self, table: TableId) {
+        let mut tables = self.tables.borrow_mut();
+        if !tables.contains(&table) {
+            tables.extend(watching::hold(table).map(|()| table).inspect_err(|_| self.has_missed.set(true)));
+        }
+    }
+
+    fn barrier(&self) -> Barrier {
+        self.storage.underway.barrier(|bucket| self.buckets.contains(bucket))
+    }
+
+    /// Waits for the writes that are under way: those from before `watch` were not told.
+    ///
+    /// Errors: `Timeout`.
+    pub fn await_writes(&self, deadline: Deadline) -> Result<()> {
+        self.storage.pass(&self.barrier(), deadline)
+    }
+
+    /// Takes the keys that are ripe; all of them when the caller knows that nothing writes.
+    ///
+    /// Errors: `Conflict` when changes were missed.
+    pub fn take(&self, is_closed: bool) -> Result<BTreeSet<RowKey>> {
+        if self.has_missed.get() {
+            return Err(Error::new(Code::Conflict, "changes could not be kept track of: the copy begins again"));
+        }
+        let (mut ripening, mut ripe) = (self.ripening.borrow_mut(), BTreeSet::new());
+        for _ in 0..2 {
+            if is_closed || ripening.1.is_passed() {
+                ripe.append(&mut std::mem::replace(&mut *ripening, (self.fresh.take(), self.barrier())).0);
+            }
+        }
+        Ok(ripe)
+    }
+
+    fn note(&self, table: TableId, tuple: &[u8]) -> Result<()> {
+        if !self.tables.borrow().contains(&table) || !self.buckets.contains(crud::row::bucket_of_stored(tuple)?) {
+            return Ok(());
+        }
+        let tables = self.storage.tables();
+        // One that is being dropped takes no writes.
+        let Some(layout) = tables.get(table) else { return Ok(()) };
+        let Some(bucket) = (self.destination)(layout, tuple) else { return Ok(()) };
+        let mut key = Vec::with_capacity(24);
+        RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?;
+        self.fresh.borrow_mut().insert(RowKey { table, key, bucket });
+        Ok(())
+    }
+}
+
+impl Drop for Tracker {
+    fn drop(&mut self) {
+        TRACKERS.with_borrow_mut(|all| all.retain(|tracker| tracker.strong_count() > 0));
+        self.tables.take().into_iter().for_each(watching::release);
+    }
+}
+
+/// A row is written or deleted.
+pub(super) fn change(table: TableId, tuple: &[u8]) {
+    TRACKERS.with_borrow(|all| {
+        for tracker in all.iter().filter_map(Weak::upgrade).filter(|tracker| !tracker.has_missed.get()) {
+            tracker.has_missed.set(tracker.note(table, tuple).is_err() || tracker.fresh.borrow().len() > KEYS_MAX);
+        }
+    });
+}

@@ -1,0 +1,286 @@
+//! Which buckets should move where, by their bytes and then by their load.
+//!
+//! A holder's *fullness* is its bytes divided by its weight. Each move for fullness makes the sum of `bytes² / weight`
+//! smaller, whichever of a round's moves are made; so moves come to an end, and nobody has to remember a plan.
+
+use crate::BucketRange;
+use std::cmp::Reverse;
+
+/// How far apart the fullest and the emptiest are, as a share of the mean, when moves begin and when they end.
+pub const BEGIN: f64 = 0.10;
+pub const END: f64 = 0.02;
+/// What an empty cell weighs, so that a new table is spread too.
+pub const EMPTY_BYTES: u64 = 512;
+
+/// A piece above this share of the mean holder is placed before the small ones, which then fill the gaps.
+const LARGE: f64 = 0.02;
+/// Requests a second below which no holder counts as busy, and how far above the mean a busy one is.
+const LOAD_MIN: u64 = 100;
+const BUSY: f64 = 1.2;
+/// The hottest pieces for which a partner is looked for.
+const HOT_MAX: usize = 16;
+
+/// A replicaset.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Holder {
+    /// With 0 it gives everything away.
+    pub weight: f64,
+    /// Bytes of memory up to which moves may fill it.
+    pub room: u64,
+    /// Whether it can give and take just now. The others are balanced without it.
+    pub is_able: bool,
+}
+
+/// Buckets that move together.
+#[derive(Clone, Copy, Debug)]
+pub struct Piece {
+    pub buckets: BucketRange,
+    /// The holder's position, once the running moves are through.
+    pub owner: usize,
+    /// What it weighs, and how much of that is memory.
+    pub bytes: u64,
+    pub memory: u64,
+    /// Requests a second.
+    pub load: u64,
+    /// It is part of a move already.
+    pub is_pinned: bool,
+}
+
+/// A tier on which moves are tried out.
+#[derive(Clone, Debug)]
+pub struct Scales {
+    pub holders: Vec<Holder>,
+    /// In the order of their buckets.
+    pub pieces: Vec<Piece>,
+    /// The sums of each holder.
+    pub bytes: Vec<u64>,
+    pub memory: Vec<u64>,
+}
+
+impl Scales {
+    pub fn new(holders: Vec<Holder>, pieces: Vec<Piece>) -> Self {
+        let (mut bytes, mut memory) = (vec![0; holders.len()], vec![0; holders.len()]);
+        for piece in &pieces {
+            bytes[piece.owner] += piece.bytes;
+            memory[piece.owner] += piece.memory;
+        }
+        Self { holders, pieces, bytes, memory }
+    }
+
+    /// The holders that can take pieces.
+    pub fn takers(&self) -> impl Iterator<Item = usize> {
+        (0..self.holders.len()).filter(|at| self.holders[*at].is_able && self.holders[*at].weight > 0.0)
+    }
+
+    pub fn fullness(&self, holder: usize) -> f64 {
+        self.bytes[holder] as f64 / self.holders[holder].weight
+    }
+
+    fn movable_bytes(&self) -> f64 {
+        self.holders.iter().zip(&self.bytes).filter(|(holder, _)| holder.is_able).map(|(_, bytes)| *bytes as f64).sum()
+    }
+
+    /// The fullness that all takers would have if bytes could be poured.
+    pub fn mean(&self) -> f64 {
+        self.movable_bytes() / self.takers().map(|at| self.holders[at].weight).sum::<f64>()
+    }
+
+    /// How far apart the fullest and the emptiest taker are, as a share of the mean.
+    pub fn spread(&self) -> f64 {
+        extent(self.takers().map(|at| self.fullness(at))) / self.mean().max(f64::MIN_POSITIVE)
+    }
+
+    fn fits(&self, piece: usize, holder: usize) -> bool {
+        let memory = self.pieces[piece].memory;
+        self.memory[holder] + memory <= self.holders[holder].room
+            || memory == 0 && self.pieces[piece].bytes > EMPTY_BYTES
+    }
+
+    /// Gives a piece to another holder.
+    pub fn shift(&mut self, piece: usize, to: usize) {
+        let Piece { owner, bytes, memory, .. } = self.pieces[piece];
+        (self.bytes[owner], self.memory[owner]) = (self.bytes[owner] - bytes, self.memory[owner] - memory);
+        (self.bytes[to], self.memory[to]) = (self.bytes[to] + bytes, self.memory[to] + memory);
+        self.pieces[piece].owner = to;
+    }
+
+    /// Makes the moves that are due among holders that are more than `tolerance` apart; false when there are none.
+    pub fn round(&mut self, tolerance: f64) -> bool {
+        let before = self.bytes.clone();
+        let large = (self.movable_bytes() * LARGE) as u64 / self.takers().count().max(1) as u64;
+        let mut offers = self.offers(large);
+        self.drain(&mut offers, large);
+        let drains = self.holders.iter().zip(&offers).any(|(holder, offer)| holder.weight == 0.0 && !offer.is_empty());
+        let (level, targets) = self.targets();
+        let excess = |at: usize| (self.bytes[at] as f64 - targets[at] as f64) / self.holders[at].weight;
+        let is_uneven = extent(self.takers().map(excess)) > tolerance * level;
+        if drains || is_uneven {
+            self.pour(&mut offers, &targets, is_uneven);
+            self.drain(&mut offers, 0);
+        }
+        if self.bytes == before {
+            self.even_out(&offers, tolerance * level.min(self.mean()));
+        }
+        self.bytes != before
+    }
+
+    /// What each holder can give: large pieces by size, then the others from the last bucket, which keeps ranges long.
+    fn offers(&self, large: u64) -> Vec<Vec<usize>> {
+        let mut offers = vec![Vec::new(); self.holders.len()];
+        for (at, piece) in self.pieces.iter().enumerate().rev() {
+            if !piece.is_pinned && self.holders[piece.owner].is_able {
+                offers[piece.owner].push(at);
+            }
+        }
+        offers.iter_mut().for_each(|offer| offer.sort_by_key(|at| Reverse(self.pieces[*at].bytes.max(large))));
+        offers
+    }
+
+    /// Holders without weight give each piece above a size to the taker that is emptiest with it.
+    fn drain(&mut self, offers: &mut [Vec<usize>], above: u64) {
+        for (giver, offer) in offers.iter_mut().enumerate() {
+            if self.holders[giver].weight > 0.0 {
+                continue;
+            }
+            offer.retain(|&piece| {
+                let bytes = self.pieces[piece].bytes;
+                if bytes <= above {
+                    return true;
+                }
+                let with_it = |at: &usize| (self.bytes[*at] + bytes) as f64 / self.holders[*at].weight;
+                let taker =
+                    self.takers().filter(|at| self.fits(piece, *at)).min_by(|a, b| with_it(a).total_cmp(&with_it(b)));
+                taker.inspect(|taker| self.shift(piece, *taker)).is_none()
+            });
+        }
+    }
+
+    /// The common fullness, and the bytes that each holder should have: no less than its largest piece, and no more than
+    /// it has room for.
+    fn targets(&self) -> (f64, Vec<u64>) {
+        let mut largest = vec![0; self.holders.len()];
+        self.pieces.iter().for_each(|piece| largest[piece.owner] = largest[piece.owner].max(piece.bytes));
+        let all = self.movable_bytes();
+        let bytes_per_memory = self.bytes.iter().sum::<u64>() as f64 / self.memory.iter().sum::<u64>().max(1) as f64;
+        let target = |at: usize, level: f64| {
+            let free = self.holders[at].room.saturating_sub(self.memory[at]) as f64 * bytes_per_memory;
+            (level * self.holders[at].weight).max(largest[at] as f64).min(self.bytes[at] as f64 + free)
+        };
+        let (mut low, mut high) = (0.0, self.takers().map(|at| all / self.holders[at].weight).fold(0.0, f64::max));
+        for _ in 0..64 {
+            let level = f64::midpoint(low, high);
+            let is_enough = self.takers().map(|at| target(at, level)).sum::<f64>() >= all;
+            (low, high) = if is_enough { (low, level) } else { (level, high) };
+        }
+        let mut targets = vec![0; self.holders.len()];
+        self.takers().for_each(|at| targets[at] = target(at, high).round() as u64);
+        (high, targets)
+    }
+
+    /// Moves pieces from holders above their targets to those below, and none beyond its target.
+    fn pour(&mut self, offers: &mut [Vec<usize>], targets: &[u64], do_all_give: bool) {
+        let mut takers: Vec<usize> = self.takers().filter(|at| self.bytes[*at] < targets[*at]).collect();
+        for (giver, offer) in offers.iter_mut().enumerate() {
+            let smallest = offer.iter().map(|at| self.pieces[*at].bytes).min();
+            let Some(smallest) = smallest.filter(|_| do_all_give || self.holders[giver].weight == 0.0) else {
+                continue;
+            };
+            takers.sort_by_key(|at| Reverse(targets[*at] - self.bytes[*at]));
+            for &taker in &takers {
+                let mut left = self.bytes[giver].saturating_sub(targets[giver]).min(targets[taker] - self.bytes[taker]);
+                if left < smallest {
+                    break;
+                }
+                offer.retain(|&piece| {
+                    let goes = self.pieces[piece].bytes <= left && self.fits(piece, taker);
+                    if goes {
+                        left -= self.pieces[piece].bytes;
+                        self.shift(piece, taker);
+                    }
+                    !goes
+                });
+            }
+        }
+    }
+
+    /// Moves single pieces that are too large to be poured, where that narrows a gap. Each holder takes part once.
+    fn even_out(&mut self, offers: &[Vec<usize>], gap_min: f64) {
+        let mut by_fullness: Vec<usize> = self.takers().collect();
+        by_fullness.sort_by(|a, b| self.fullness(*a).total_cmp(&self.fullness(*b)));
+        while let Some(giver) = by_fullness.pop() {
+            let best = |(place, &taker): (usize, &usize)| {
+                let gap = Some(self.fullness(giver) - self.fullness(taker)).filter(|gap| *gap > gap_min)?;
+                let ideal = (gap / (self.holders[giver].weight.recip() + self.holders[taker].weight.recip())) as u64;
+                // Twice the ideal would only turn the gap round.
+                let helps = |at: &&usize| self.pieces[**at].bytes * 10 < ideal * 19 && self.fits(**at, taker);
+                Some((
+                    place,
+                    *offers[giver].iter().filter(helps).min_by_key(|at| self.pieces[**at].bytes.abs_diff(ideal))?,
+                ))
+            };
+            if let Some((place, piece)) = by_fullness.iter().enumerate().find_map(best) {
+                self.shift(piece, by_fullness.remove(place));
+            }
+        }
+    }
+
+    fn loads(&self) -> Vec<u64> {
+        let mut loads = vec![0; self.holders.len()];
+        self.pieces.iter().for_each(|piece| loads[piece.owner] += piece.load);
+        loads
+    }
+
+    /// The takers with clearly more than their share of the load.
+    fn busy(&self, loads: &[u64]) -> Vec<usize> {
+        let weight: f64 = self.takers().map(|at| self.holders[at].weight).sum();
+        let mean = self.takers().map(|at| loads[at] as f64).sum::<f64>() / weight;
+        self.takers()
+            .filter(|at| loads[*at] >= LOAD_MIN && loads[*at] as f64 > BUSY * mean * self.holders[*at].weight)
+            .collect()
+    }
+
+    /// Pieces that are most of a busy holder's load, with their share in percent. They would be as hot anywhere else.
+    pub fn hot_spots(&self) -> Vec<(&Piece, u64)> {
+        let loads = self.loads();
+        let busy = self.busy(&loads);
+        let hot = self.pieces.iter().filter(|piece| piece.load * 2 > loads[piece.owner] && busy.contains(&piece.owner));
+        hot.map(|piece| (piece, piece.load * 100 / loads[piece.owner])).collect()
+    }
+
+    /// A hot piece of a busy holder, and a cool one of about its size at the idlest holder.
+    pub fn exchange(&self) -> Option<[usize; 2]> {
+        let loads = self.loads();
+        let heat = |at: &usize| loads[*at] as f64 / self.holders[*at].weight;
+        let idlest = self.takers().min_by(|a, b| heat(a).total_cmp(&heat(b)))?;
+        let of = |holder| {
+            (0..self.pieces.len()).filter(move |at| self.pieces[*at].owner == holder && !self.pieces[*at].is_pinned)
+        };
+        self.busy(&loads).into_iter().find_map(|busy| {
+            let per_weight = self.holders[busy].weight.recip() + self.holders[idlest].weight.recip();
+            let relief = loads[busy] / 500 + 1..=((heat(&busy) - heat(&idlest)) / per_weight * 1.5) as u64;
+            let (gap, gap_max) = (self.fullness(busy) - self.fullness(idlest), END * self.mean());
+            let matches = |hot: usize, cool: usize| {
+                let (a, b) = (&self.pieces[hot], &self.pieces[cool]);
+                let gap_after = gap - (a.bytes as f64 - b.bytes as f64) * per_weight;
+                relief.contains(&a.load.saturating_sub(b.load))
+                    && gap_after.abs() <= gap.abs().max(gap_max)
+                    && self.fits(hot, idlest)
+                    && self.fits(cool, busy)
+            };
+            let is_useful = |load: u64| load * 2 <= loads[busy] && load >= *relief.start();
+            let mut hot: Vec<usize> = of(busy).filter(|at| is_useful(self.pieces[*at].load)).collect();
+            hot.sort_by_key(|at| Reverse(self.pieces[*at].load));
+            hot.into_iter().take(HOT_MAX).find_map(|hot| {
+                let rank =
+                    |cool: &usize| (self.pieces[*cool].load, self.pieces[*cool].bytes.abs_diff(self.pieces[hot].bytes));
+                Some([hot, of(idlest).filter(|cool| matches(hot, *cool)).min_by_key(rank)?])
+            })
+        })
+    }
+}
+
+/// The greatest less the least; 0 of none.
+fn extent(values: impl Iterator<Item = f64>) -> f64 {
+    let (least, greatest) = values.fold((f64::MAX, f64::MIN), |(least, greatest), v| (least.min(v), greatest.max(v)));
+    (greatest - least).max(0.0)
+}

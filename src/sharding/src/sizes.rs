@@ -1,0 +1,249 @@
+//! How large and how busy buckets are. Neighbours in a very large tier are counted together, as a *cell*, so that memory,
+//! messages and plans have a bound.
+
+use crate::BucketRange;
+use model::BucketId;
+use serde::{Deserialize, Serialize};
+
+const CELLS_MAX: u32 = 16_384;
+
+/// The cells of a tier, numbered from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grid {
+    buckets: BucketRange,
+    /// A cell has 2 to this power buckets.
+    shift: u32,
+}
+
+impl Grid {
+    pub fn new(buckets: BucketRange) -> Self {
+        Self { buckets, shift: buckets.count().div_ceil(CELLS_MAX).next_power_of_two().ilog2() }
+    }
+
+    pub fn cell_count(self) -> usize {
+        self.buckets.count().div_ceil(1 << self.shift) as usize
+    }
+
+    /// The cell of a bucket of the tier.
+    #[inline]
+    pub fn cell_of(self, bucket: BucketId) -> usize {
+        (bucket.wrapping_sub(self.buckets.first) >> self.shift) as usize
+    }
+
+    pub fn buckets_of(self, cell: usize) -> BucketRange {
+        let first = self.buckets.first + ((cell as u32) << self.shift);
+        BucketRange::new(first, (first + (1 << self.shift) - 1).min(self.buckets.last))
+    }
+
+    /// The cells that a range touches, each with its part of the range.
+    pub fn split(self, range: BucketRange) -> impl Iterator<Item = (usize, BucketRange)> {
+        (self.cell_of(range.first)..=self.cell_of(range.last)).map(move |cell| {
+            let whole = self.buckets_of(cell);
+            (cell, BucketRange::new(whole.first.max(range.first), whole.last.min(range.last)))
+        })
+    }
+}
+
+impl Default for Grid {
+    fn default() -> Self {
+        Self::new(BucketRange::new(1, 0))
+    }
+}
+
+/// Bytes of rows and indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Size {
+    pub memory: u64,
+    pub disk: u64,
+}
+
+impl Size {
+    pub fn total(self) -> u64 {
+        self.memory + self.disk
+    }
+
+    /// The size times `part / whole`.
+    pub fn scaled(self, part: u32, whole: u32) -> Size {
+        let scale = |bytes: u64| if part == whole { bytes } else { bytes * u64::from(part) / u64::from(whole.max(1)) };
+        Size { memory: scale(self.memory), disk: scale(self.disk) }
+    }
+}
+
+/// What a master tells of a cell: its number, its size, and its requests a second once it has had it for long enough.
+pub type Reading = (usize, Size, Option<u32>);
+
+/// Reads and writes of a cell.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    pub reads: u32,
+    pub writes: u32,
+}
+
+/// Load is what a cell has had in both of the last two windows of this length: a burst moves nothing.
+const WINDOW_MS: u64 = 10_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Cell {
+    /// How many of its buckets are this replicaset's.
+    owned: u32,
+    size: Option<Size>,
+    /// Writes since the size was fitted, and since it was measured.
+    unfitted: u32,
+    unmeasured: u32,
+    /// Requests in the running window, and their rates in the last two.
+    requests: u32,
+    rates: [Option<u32>; 2],
+}
+
+/// The sizes of one replicaset's cells. The storage knows their sum; writes say which cells account for its change; and
+/// cells that were written to are measured again when there is time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Tally {
+    grid: Grid,
+    cells: Vec<Cell>,
+    window_ms: u64,
+    /// The cell behind the last one that was measured.
+    turn: usize,
+    may_lack_sizes: bool,
+}
+
+impl Tally {
+    pub fn grid(&self) -> Grid {
+        self.grid
+    }
+
+    /// Sets which buckets are the replicaset's. The size of what is new is not known.
+    pub fn own(&mut self, grid: Grid, ranges: impl Iterator<Item = BucketRange>) {
+        let mut owned = vec![0; grid.cell_count()];
+        ranges.flat_map(|range| grid.split(range)).for_each(|(cell, part)| owned[cell] += part.count());
+        (self.grid, self.may_lack_sizes) = (grid, true);
+        self.cells.resize(owned.len(), Cell::default());
+        for (cell, owned) in self.cells.iter_mut().zip(owned).filter(|(cell, owned)| cell.owned != *owned) {
+            *cell = Cell { owned, ..Cell::default() };
+        }
+    }
+
+    /// Counts the requests of the last `passed_ms`, by cell.
+    pub fn count(&mut self, traffic: &[Traffic], passed_ms: u64) {
+        for (cell, Traffic { reads, writes }) in self.cells.iter_mut().zip(traffic) {
+            cell.unfitted = cell.unfitted.saturating_add(*writes);
+            cell.unmeasured = cell.unmeasured.saturating_add(*writes);
+            cell.requests = cell.requests.saturating_add(reads.saturating_add(*writes));
+        }
+        self.window_ms += passed_ms;
+        if self.window_ms >= WINDOW_MS {
+            let window_ms = std::mem::take(&mut self.window_ms);
+            for cell in &mut self.cells {
+                let rate = u64::from(std::mem::take(&mut cell.requests)) * 1_000 / window_ms;
+                cell.rates = [Some(rate as u32), cell.rates[0]];
+            }
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.cells.iter().all(|cell| cell.owned == 0 || cell.size.is_some())
+    }
+
+    /// The storage has no rows at all.
+    pub fn clear(&mut self) {
+        self.cells.iter_mut().for_each(|cell| (cell.size, cell.unmeasured) = (Some(Size::default()), 0));
+    }
+
+    /// Makes the sizes in memory add up to what the storage holds: `before` at the last call, `total` now. What lies on disk
+    /// has no such sum, since deleted rows stay there for a while.
+    pub fn fit(&mut self, before: u64, total: u64) {
+        let (growth, total) = (total as f64 - before as f64, total as f64);
+        let writes: f64 = self.cells.iter().map(|cell| f64::from(cell.unfitted)).sum();
+        let grown = |cell: &Cell| {
+            (cell.size.unwrap_or_default().memory as f64 + growth * f64::from(cell.unfitted) / writes.max(1.0)).max(0.0)
+        };
+        let sum: f64 = self.cells.iter().map(grown).sum();
+        // What no write explains, such as a truncation, may have hit any cell.
+        let is_off = self.is_complete() && (sum - total).abs() * 200.0 > total;
+        let factor = if is_off { total / sum.max(1.0) } else { 1.0 };
+        for cell in &mut self.cells {
+            cell.size = cell.size.map(|size| Size { memory: (grown(cell) * factor).round() as u64, ..size });
+            (cell.unfitted, cell.unmeasured) = (0, cell.unmeasured.max(is_off.into()));
+        }
+    }
+
+    /// Has all cells measured again.
+    pub fn doubt(&mut self) {
+        self.cells.iter_mut().for_each(|cell| cell.unmeasured = 1);
+    }
+
+    /// The next cell to measure, in turn, and whether it has no size yet. Those come first.
+    pub fn next_due(&mut self) -> Option<(usize, bool)> {
+        let next = |is_due: fn(&Cell) -> bool| {
+            (self.turn..self.cells.len())
+                .chain(0..self.turn)
+                .find(|at| self.cells.get(*at).is_some_and(|cell| cell.owned > 0 && is_due(cell)))
+        };
+        let unknown = self.may_lack_sizes.then(|| next(|cell| cell.size.is_none())).flatten();
+        let due = unknown.or_else(|| next(|cell| cell.unmeasured > 0))?;
+        (self.turn, self.may_lack_sizes) = (due + 1, unknown.is_some());
+        Some((due, unknown.is_some()))
+    }
+
+    /// Sets the size of a cell as it was measured over `buckets` buckets. Returns what it was taken for.
+    pub fn measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
+        let cell = self.cells.get_mut(cell).filter(|cell| cell.owned == buckets)?;
+        cell.unmeasured = 0;
+        cell.size.replace(size)
+    }
+
+    /// What is known, as if each cell were here as a whole.
+    pub fn readings(&self) -> Vec<Reading> {
+        let reading = |(at, cell): (usize, &Cell)| {
+            let size = cell.size?.scaled(self.grid.buckets_of(at).count(), cell.owned);
+            Some((at, size, cell.rates[0].min(cell.rates[1])))
+        };
+        self.cells.iter().enumerate().filter(|(_, cell)| cell.owned > 0).filter_map(reading).collect()
+    }
+
+    /// Takes over the readings of another member, or of an earlier process.
+    pub fn adopt(&mut self, readings: &[Reading]) {
+        for (at, size, _) in readings {
+            if let Some(cell) = self.cells.get_mut(*at) {
+                let size = Some(size.scaled(cell.owned, self.grid.buckets_of(*at).count()));
+                *cell = Cell { owned: cell.owned, size, unmeasured: 1, ..Cell::default() };
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sizes(tally: &Tally) -> Vec<u64> {
+        tally.readings().iter().map(|(_, size, _)| size.memory).collect()
+    }
+
+    fn three_empty_cells() -> Tally {
+        let (mut tally, all) = (Tally::default(), BucketRange::new(11, 13));
+        tally.own(Grid::new(all), [all].into_iter());
+        tally.clear();
+        tally
+    }
+
+    #[test]
+    fn growth_goes_to_the_cells_that_were_written() {
+        let mut tally = three_empty_cells();
+        tally.count(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
+        tally.fit(0, 4_000);
+        assert_eq!(sizes(&tally), [3_000, 0, 1_000]);
+        assert_eq!([tally.next_due(), tally.next_due()], [Some((0, false)), Some((2, false))]);
+        tally.fit(4_000, 2_000);
+        assert_eq!(sizes(&tally), [1_500, 0, 500]);
+    }
+
+    #[test]
+    fn a_burst_is_no_load() {
+        let mut tally = three_empty_cells();
+        tally.count(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        assert_eq!(tally.readings()[0].2, None);
+        tally.count(&[900, 0, 900].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        assert_eq!(tally.readings().iter().filter_map(|reading| reading.2).collect::<Vec<_>>(), [50, 0, 0]);
+    }
+}

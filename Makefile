@@ -154,6 +154,7 @@ bench: build ## measure, and write build/bench.md
 	cd $(ROOT) && cargo build --release --workspace --bins
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench --out $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_tasks | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_moves | tee -a $(BUILD)/bench.md
 
 # The scale of `make tpch`: 1 is six million lines of orders.
 SF ?= 1

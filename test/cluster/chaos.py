@@ -9,6 +9,8 @@ Three kinds of data, each a promise of its own:
 With `--heavy` there are also sets on vinyl, of rows of up to 900 kB and in a global table of 200 MiB, while indexes and
 columns of these tables come and go. At the end all instances have the same global rows, and the schema can be changed.
 
+With `--tiers` there are two tiers, and weights, rules and the tables' tier change all the while.
+
 A run is void when too few operations were acknowledged: faults that stop everything prove nothing. `python -m chaos
 --minutes 10 --seed 4` runs by itself and prints its figures, `--faults 'kills=100 partitions=50 pauses=50'` until there
 were this many; the short run is a test.
@@ -30,6 +32,7 @@ import network
 import tarantool
 from harness import Cluster, wait_until
 from linearizability import READ, WRITE, Operation, is_linearizable
+from placing import start_with_tier
 from power import Power
 
 # Errors after which it is not known what happened.
@@ -52,10 +55,10 @@ GLOBAL_ROWS = 234  # 200 MiB of rows of that size.
 TRANSFER = """
 function transfer(from, to, amount)
     local t = box.space.accounts
+    local bucket = require('picodata').bucket_id('accounts', from)
     box.begin()
-    local a, b = t:get(from), t:get(to)
-    t:update(from, {{'-', 4, amount}})
-    t:update(to, {{'+', 4, amount}})
+    assert(t:update({bucket, unpack(from)}, {{'-', 4, amount}}))
+    assert(t:update({bucket, unpack(to)}, {{'+', 4, amount}}))
     box.commit()
     return true
 end
@@ -80,6 +83,8 @@ class Report:
     acknowledged: int = 0
     unknown: int = 0
     refused: int = 0
+    changes_of_tier: int = 0
+    changes_of_weight: int = 0
     faults: collections.Counter = dataclasses.field(default_factory=collections.Counter)
     lost: list = dataclasses.field(default_factory=list)
     invented: list = dataclasses.field(default_factory=list)
@@ -94,6 +99,7 @@ class Report:
         lines = [
             f"acknowledged {self.acknowledged}, unknown {self.unknown}, refused {self.refused}",
             "faults: " + ", ".join(f"{name} {count}" for name, count in sorted(self.faults.items())),
+            f"changes of tiers and rules {self.changes_of_tier}, of weights {self.changes_of_weight}",
             f"registers judged {self.registers}, not linearizable {len(self.broken_registers)}",
             f"acknowledged and lost {len(self.lost)}, never sent and there {len(self.invented)}",
             f"wrong sums {len(self.wrong_sums)}",
@@ -280,10 +286,8 @@ class BankClient(Client):
                 if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
                     self.chaos.report.wrong_sums.append((branch, [row[2] for row in rows]))
             else:
-                key = [branch, accounts[0]]
-                bucket = self.chaos.branch_buckets[branch]
-                stored = [[bucket, branch, account] for account in accounts]
-                self.call("call", "accounts", key, "write", "transfer", [*stored, self.dice.randint(1, 9)])
+                keys = [[branch, account] for account in accounts]
+                self.call("call", "accounts", keys[0], "write", "transfer", [*keys, self.dice.randint(1, 9)])
         except Unknown:
             self.count("unknown")
         except Refused:
@@ -292,8 +296,30 @@ class BankClient(Client):
             self.count("acknowledged")
 
 
+class Mover(Client):
+    """Keeps rows on their way. Much of it is refused, since something else is still under way."""
+
+    CHANGES = (
+        "registers, numbers, accounts SET TIER {tier}",
+        "registers, numbers, accounts SET TIER {tier}",
+        "registers, numbers ADD RULE high WHERE id > {key} IN TIER {tier}",
+        "registers, numbers DROP RULE high",
+        "numbers CANCEL MOVE",
+    )
+
+    def work(self):
+        tier = self.dice.choice(["default", "eu"])
+        change = self.dice.choice(self.CHANGES).format(tier=tier, key=self.dice.choice([5, 100, 500_000]))
+        weight = (f"{tier}_{self.dice.randint(1, 2)}", self.dice.randint(0, 3))
+        for function, args in [("sql", [f"ALTER TABLE {change}"]), ("set_weight", weight)]:
+            self.chaos.is_over.wait(self.dice.uniform(0, 1))
+            with contextlib.suppress(Unknown, Refused):
+                self.call(function, *args)
+                self.count("changes_of_tier" if function == "sql" else "changes_of_weight")
+
+
 class Chaos:
-    """A cluster of two replicasets of three under load and faults."""
+    """A cluster under load and faults."""
 
     def __init__(self, cluster, net=None, seed=1, is_heavy=False):
         self.cluster, self.net, self.seed, self.is_heavy = cluster, net, seed, is_heavy
@@ -304,7 +330,7 @@ class Chaos:
         self.values = itertools.count(1)
         self.histories = collections.defaultdict(list)
         self.generation = [0] * REGISTERS
-        self.branch_buckets = []
+        self.has_tiers = any("tier" in instance.config for instance in cluster)
 
     def prepare(self):
         asked = self.cluster[0]
@@ -321,7 +347,6 @@ class Chaos:
                 asked.call("crud.insert", "everywhere", [-1 - n, n, "x" * LARGE_BYTES_MAX])
         rows = [[branch, account, BALANCE] for branch in range(4) for account in range(ACCOUNTS)]
         asked.call("crud.insert_many", "accounts", rows)
-        self.branch_buckets = [asked.call("bucket_id", "accounts", [branch, 0]) for branch in range(4)]
         for instance in self.cluster:
             instance.eval(TRANSFER)
         self.cluster.wait_in_sync(SETTLE_S)
@@ -344,6 +369,8 @@ class Chaos:
         )
         if self.is_heavy:
             kinds += [DiskClient, LargeClient, GlobalClient, SchemaClient]
+        if self.has_tiers:
+            kinds.append(Mover)
         threads = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
@@ -371,7 +398,7 @@ class Chaos:
 
     def master(self):
         status = self.cluster.running()[0].status()
-        return self.cluster.by_name(self.dice.choice(status["replicasets"])["master"])
+        return self.cluster.by_name(self.dice.choice([r["master"] for r in status["replicasets"] if r["master"]]))
 
     def hold(self):
         time.sleep(self.dice.uniform(0.5, 3.0))
@@ -467,17 +494,34 @@ class Chaos:
             if isinstance(thread, SetClient):
                 by_table[thread.TABLE].append(thread)
         for table, sets in by_table.items():
-            found = {row[0] for row in asked.sql(f"SELECT id FROM {table} WHERE id >= 0")}
+            counts = collections.Counter(row[0] for row in asked.sql(f"SELECT id FROM {table} WHERE id >= 0"))
+            found = set(counts)
+            self.report.invented += [(table, key, "twice") for key, count in counts.items() if count > 1]
             acknowledged = set().union(*(thread.acknowledged for thread in sets))
             sent = set().union(*(thread.sent for thread in sets))
             self.report.lost += [(table, key) for key in sorted(acknowledged - found)]
             self.report.invented += [(table, key) for key in sorted(found - sent)]
         if self.is_heavy:
             self.judge_followers()
+        if self.has_tiers:
+            self.judge_leftovers()
         for branch in range(4):
             rows = asked.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
             if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
                 self.report.wrong_sums.append((branch, [row[2] for row in rows]))
+
+    def judge_leftovers(self):
+        """All moves end, and no copy of a row is forgotten anywhere."""
+        asked = self.cluster[0]
+        for replicaset in asked.status()["replicasets"]:
+            asked.call("set_weight", replicaset["name"], 1)
+        wait_until(lambda: all(item["name"].startswith("load") for item in asked.status()["work"]), "rest", SETTLE_S)
+        for table in ("registers", "numbers", "accounts"):
+            ((rows,),) = asked.sql(f"SELECT count(*) FROM {table}")
+            count = f"return box.space.{table}:len()"
+            wait_until(
+                lambda n=rows, c=count: sum(i.eval(c)[0] for i in self.cluster) == 2 * n, f"two copies of {table}"
+            )
 
     def judge_followers(self):
         """No instance is stuck: the schema changes, and every instance gets to the same global rows."""
@@ -496,8 +540,9 @@ def main():
         "--faults", type=in_order, help="how many of which kind, instead of minutes, as 'kills=100 pauses=50'"
     )
     parser.add_argument("--heavy", action="store_true", help="vinyl, large rows, large global tables and DDL too")
+    parser.add_argument("--tiers", action="store_true", help="rows move within and between two tiers")
     options = parser.parse_args()
-    started = time.monotonic()
+    began = time.monotonic()
     reason = network.why_not()
     if reason and "partitions" in (options.faults or []):
         parser.error(f"no partitions: {reason}")
@@ -505,9 +550,9 @@ def main():
     with tempfile.TemporaryDirectory(prefix="picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
         strikes = options.faults or until(options.minutes * 60)
-        report = run(pathlib.Path(folder), strikes, options.seed, with_network=not reason, is_heavy=options.heavy)
+        report = run(pathlib.Path(folder), strikes, options.seed, not reason, options.heavy, options.tiers)
     print(report)
-    if report.acknowledged < FLOOR * (time.monotonic() - started):
+    if report.acknowledged < FLOOR * (time.monotonic() - began):
         print(f"void: fewer than {FLOOR} operations a second were acknowledged")
         sys.exit(2)
     sys.exit(1 if report.violations() else 0)
@@ -528,22 +573,26 @@ def in_order(text):
     return [kind for kind, count in counts.items() for _ in range(int(count))]
 
 
-def run(folder, strikes, seed, with_network, size=6, clients=6, is_heavy=False):
+@contextlib.contextmanager
+def started(folder, with_network, has_tiers, **config):
+    """Two replicasets of three, or two tiers with two pairs each; and their network."""
+    size, factor = (8, 2) if has_tiers else (6, 3)
+    with contextlib.ExitStack() as stack:
+        net = stack.enter_context(contextlib.closing(network.Network(size))) if with_network else None
+        cluster = Cluster(folder, size, replication_factor=factor, network=net, **config)
+        stack.callback(cluster.kill)
+        (start_with_tier(cluster, size // 2) if has_tiers else cluster.start().wait_balanced()).wait_in_sync()
+        yield cluster, net
+
+
+def run(folder, strikes, seed, with_network, is_heavy=False, has_tiers=False):
     """A whole run in a folder."""
-    net = network.Network(size) if with_network else None
-    cluster = None
-    try:
-        # Tarantool keeps a piece of 16 MiB for each size of large rows that there ever was.
-        memory = {"memtx_memory": 3 << 30} if is_heavy else {}
-        cluster = Cluster(folder, size, replication_factor=3, network=net, **memory).start().wait_balanced()
+    # Tarantool keeps a piece of 16 MiB for each size of large rows that there ever was.
+    memory = {"memtx_memory": 3 << 30} if is_heavy else {}
+    with started(folder, with_network, has_tiers, **memory) as (cluster, net):
         chaos = Chaos(cluster, net, seed, is_heavy)
         chaos.prepare()
-        return chaos.run(strikes, clients)
-    finally:
-        if cluster:
-            cluster.kill()
-        if net:
-            net.close()
+        return chaos.run(strikes)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import shutil
 
 import ports
+import postgres
 import pytest
 from harness import LOG_TAIL_CHARS, Cluster, Instance
 from relay import Relay
@@ -89,6 +90,16 @@ def cluster(shared_workshop):
     cluster = shared_workshop.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
+
+
+@pytest.fixture(scope="module")
+def server():
+    """PostgreSQL, to compare answers with."""
+    server = postgres.Server()
+    try:
+        yield server.start()
+    finally:
+        server.stop()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -224,11 +224,11 @@ class Instance:
 
     def replicaset(self, name):
         """What this instance knows of a replicaset."""
-        return next(r for r in self.status()["replicasets"] if r["name"] == name)
+        return {r["name"]: r for r in self.status()["replicasets"]}[name]
 
     def state_of(self, other):
         """What another instance is, as this one knows it."""
-        return next(i["state"] for i in self.status()["instances"] if i["name"] == other.name)
+        return {i["name"]: i["state"] for i in self.status()["instances"]}[other.name]
 
     def in_sync(self, name):
         """The names of the members that are in sync."""
@@ -280,7 +280,7 @@ class Cluster:
         """Another instance, not started, at the address of one that has ended."""
         at = self.instances.index(old)
         name = f"{old.name}n"
-        config = {"name": name, "peers": self.peers, **self.config}
+        config = {"name": name, "peers": self.peers, **self.config, "tier": old.config.get("tier")}
         new = Instance(self.folder / name, listen=old.address, prefix=old.prefix, env=old.env, **config)
         self.instances[at] = new
         return new

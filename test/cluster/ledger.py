@@ -1,7 +1,8 @@
 """Tasks under faults. Each adds to a balance, leaves an entry on its key and follows up on another.
 
-Meanwhile masters are killed, stopped and cut off, buckets move, the role is upgraded, handlers raise, spin, hang and
-end their processes, and clients repeat what was not answered. Then all effects are counted.
+Meanwhile masters are killed, stopped and cut off, buckets move, the tables change their tier, the role is upgraded,
+handlers raise, spin, hang and end their processes, and clients repeat what was not answered. Then all effects are
+counted.
 `python -m ledger --tasks 100000`; the short run is a test.
 """
 
@@ -13,12 +14,12 @@ import tempfile
 import time
 
 import network
-from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown
-from harness import Cluster, wait_until
+from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown, started
+from harness import wait_until
 from programs import CRASH, deploy, order, wait_idle
 
 ACCOUNTS, CLIENTS = 1000, 6
-FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "upgrade", "crash", "hang"]
+FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "set_tier", "upgrade", "crash", "hang"]
 TABLES = """CREATE TABLE balances (account INT PRIMARY KEY, total BIGINT);
 CREATE TABLE entries (account INT, n INT, times INT, PRIMARY KEY (account, n)) DISTRIBUTED BY (account);"""
 # The entry of a follow-up has the negative number of its cause. Files remember what no transaction could.
@@ -88,6 +89,10 @@ class Ledger(Chaos):
         asked, weight = self.cluster[0], [1, 3][self.report.faults["move"] % 2]
         asked.call("set_weight", asked.status()["replicasets"][0]["name"], weight)
 
+    def set_tier(self):
+        text = f"ALTER TABLE balances, entries SET TIER {['default', 'eu'][self.report.faults['set_tier'] % 2]}"
+        wait_until(lambda: self.cluster[0].call("sql", text), "the last change of tier to end", SETTLE_S)
+
     def crash(self, handler="crash"):
         Payer(self, -1).submit(handler)
         for victim in wait_until(lambda: [i for i in self.cluster if not i.is_running()], "a process to end", 120):
@@ -140,16 +145,8 @@ class Ledger(Chaos):
 
 
 def run(folder, tasks, seed, rate):
-    net, cluster = None if network.why_not() else network.Network(6), None
-    try:
-        cluster = Cluster(folder, 6, replication_factor=3, network=net, memtx_memory=1 << 30)
-        cluster.start().wait_balanced().wait_in_sync()
+    with started(folder, not network.why_not(), has_tiers=True, memtx_memory=1 << 30) as (cluster, net):
         return Ledger(cluster, net, seed, folder, rate).run(tasks)
-    finally:
-        if cluster:
-            cluster.kill()
-        if net:
-            net.close()
 
 
 def main():

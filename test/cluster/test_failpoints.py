@@ -21,8 +21,8 @@ POINTS = sorted({point for file in SOURCES.rglob("*.rs") for point in POINT.find
 # These are reached when the majority is lost, or a log, or by the first member of a replicaset: test_majority_lost.py,
 # test_power_loss.py, test_bootstrap.py.
 POINTS = [p for p in POINTS if not p.startswith("recover.") and p not in ("start.log_cleared", "start.storage_empty")]
-# And these in test_program_faults.py.
-POINTS = [p for p in POINTS if not p.startswith(("task.", "migration."))]
+# And these in test_program_faults.py and test_tiers.py.
+POINTS = [p for p in POINTS if not p.startswith(("task.", "migration.", "relocation."))]
 POINTS_MIN = 30
 REACH_S = 60
 SETTLE_S = 60

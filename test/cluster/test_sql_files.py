@@ -51,15 +51,6 @@ def test_file(cluster, path):
     assert not wrong, f"{len(wrong)} of {len(records)} records:\n\n" + "\n\n".join(wrong[:20])
 
 
-@pytest.fixture(scope="module")
-def server():
-    server = postgres.Server()
-    try:
-        yield server.start()
-    finally:
-        server.stop()
-
-
 def run_on_postgresql(record, connection):
     """What is wrong with the record there, or None. Messages are not compared."""
     try:

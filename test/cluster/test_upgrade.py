@@ -7,6 +7,7 @@ behave as older ones take part.
 import pathlib
 import threading
 
+import placing
 import programs
 import pytest
 import tarantool
@@ -16,7 +17,7 @@ from workers import Worker
 FIRST_BUILD = pathlib.Path.home() / ".cache/picodata/f16df73"
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
 IS_FIRST = {"LUA_PATH": f"{FIRST_BUILD}/lua/?.lua;;", "LUA_CPATH": f"{FIRST_BUILD}/build/?.so;;"}
-FORMAT = 5
+FORMAT = 6
 UNKNOWN = 20202
 NOT_READY = 20005
 
@@ -199,3 +200,26 @@ def test_roles_and_tasks_wait_until_all_instances_know_them(workshop):
     wait_until(lambda: db.status()["format"] == FORMAT, "the new format")
     programs.deploy(db, "r", code)
     assert [programs.run(db, task)["state"] for task in ("r.a", "p")] == ["done", "done"]
+
+
+def test_weights_are_kept_and_tiers_wait_until_all_instances_know_them(workshop, old):
+    cluster = workshop.cluster(3, env=old).start()
+    db = cluster[0]
+    db.call("set_weight", "default_2", 2)
+    db.call("set_weight", "default_3", 0)
+
+    def shares():
+        return [(one["weight"], one["buckets"]) for one in db.status()["replicasets"]]
+
+    wait_until(lambda: shares() == [(1, 1000), (2, 2000), (0, 0)], "the buckets to follow the weights")
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, body TEXT)")
+    db.call("crud.insert_many", "t", [[n, "x" * 200] for n in range(30_000)], {"noreturn": True})
+    restart_with(cluster, db, {}, [])
+    programs.refusal("NOT_READY", db.sql, "CREATE TIER eu")
+    for instance in cluster[1:]:
+        restart_with(cluster, instance, {}, [])
+    wait_until(lambda: db.call("plan")["moves"] == [] == db.status()["work"], "the new format, and rest")
+    assert shares() == [(1, 1000), (2, 2000), (0, 0)]
+    placing.add_tier(cluster, "eu", 1, env={})
+    db.sql("ALTER TABLE t SET TIER eu WAIT APPLIED GLOBALLY")
+    assert len(placing.stored(cluster[3], "t")) == 30_000

@@ -80,6 +80,12 @@ impl Placement {
         self.owns_any(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
     }
 
+    /// Whether a replicaset has to stay. What it got by a move that was given up needs no deleting when it goes.
+    pub fn needs(&self, replicaset: &ReplicasetName) -> bool {
+        let takes_part = |m: &Move| m.from == *replicaset || (m.to == *replicaset && m.phase != MovePhase::Aborted);
+        self.owns_any(replicaset) || self.moves.values().any(takes_part)
+    }
+
     /// Drops the moves of a replicaset that is no more: no member is left to delete a copy.
     pub(crate) fn forget(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
         let gone = |m: &Move| m.from == *replicaset || m.to == *replicaset;

@@ -38,6 +38,7 @@ impl State {
                     return Err(Error::new(Code::Argument, format!("nobody of tier \"{tier}\" would be left")));
                 }
             } else if !replicaset.in_sync.is_empty() && replicaset.in_sync.is_subset(lost) {
+                self.require_copy(name, lost)?;
                 losses.behind.insert(name.clone());
             }
         }
@@ -78,6 +79,18 @@ impl State {
         Ok(changes)
     }
 
+    /// A member that was set free may have discarded its rows already.
+    fn require_copy(&self, replicaset: &ReplicasetName, lost: &BTreeSet<InstanceName>) -> Result<()> {
+        let left = || self.topology.members(replicaset).filter(|member| !lost.contains(&member.name));
+        match left().next().filter(|_| left().all(|member| member.transfer.is_some())) {
+            Some(freed) => {
+                let message = format!("instance \"{}\" was set free, and is no copy of {replicaset}", freed.name);
+                Err(Error::new(Code::Argument, message).with_hint("name it among the lost ones too"))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// The members that are left of a replicaset.
     fn survivors<'a>(
         &'a self,
@@ -114,7 +127,10 @@ impl State {
     /// all that are left have an equal right to be master, and the one with most rows will be.
     fn go_on_without(&mut self, name: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Option<Change> {
         let has_data = |name: &&InstanceName| {
-            self.topology.instances.get(*name).is_some_and(|member| member.state != InstanceState::Joining)
+            self.topology
+                .instances
+                .get(*name)
+                .is_some_and(|member| member.state != InstanceState::Joining && member.transfer.is_none())
         };
         let survivors: BTreeSet<InstanceName> = self.survivors(name, lost).filter(has_data).cloned().collect();
         let replicaset = self.topology.make_mut().replicasets.get_mut(name)?;

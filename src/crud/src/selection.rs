@@ -206,6 +206,20 @@ impl Selection {
         Ok(())
     }
 
+    /// The same selection after the table's rows have changed their tier: the row to begin behind has another bucket.
+    ///
+    /// Errors: `NoSuchIndex`.
+    pub fn rebucketed(&self, writer: &RowWriter<'_>) -> Result<Self> {
+        let (mut selection, fields) = (self.clone(), self.order(writer.layout)?.fields);
+        let position = |wanted: usize| fields.iter().position(|(field, _)| *field == wanted);
+        if let Some((after, bucket)) = selection.after.as_mut().zip(position(0)) {
+            let given =
+                (0..writer.layout.width()).map(|column| Some(after[position(column + 1)?].as_slice())).collect();
+            after[bucket] = After { writer, given }.bucket()?;
+        }
+        Ok(selection)
+    }
+
     /// The one bucket that all rows must be in, when equalities name the whole sharding key.
     ///
     /// Errors: those of writing a key.

@@ -7,16 +7,14 @@
 //! A member is only ever exchanged through a spare: that joins first, and the replicaset then gives up the member that it
 //! can do best without, which may go on to relieve a second replicaset in the same way.
 
-use crate::View;
-use catalog::{Instance, InstanceState, Replicaset, Setting, Tier};
+use crate::{FILL_PERCENT, View};
+use catalog::{Instance, InstanceState, Replicaset, Tier};
 use model::ReplicasetName;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// How long a silent instance on its way to a replicaset keeps others from being arranged.
 const TRANSIT_MS: u64 = 60_000;
-/// One that copies its first rows answers nobody: it has this many times `replace_after_s`.
-const JOINING_PATIENCE: u64 = 6;
 /// Bounds of the search: members of the worst replicasets, and spares in different places.
 const MEMBERS_MAX: usize = 64;
 const SPARES_MAX: usize = 8;
@@ -65,14 +63,9 @@ pub struct Arrangement<'a> {
 impl<'a> Arrangement<'a> {
     pub fn of(view: &'a View<'a>, tier: &'a Tier) -> Self {
         let (state, topology) = (view.state, &view.state.topology);
-        let after_ms = state.settings.count(Setting::ReplaceAfterS) as u64 * 1000;
-        let is_lapsed = |member: &&Instance| {
-            let patience = if member.state == InstanceState::Joining { JOINING_PATIENCE } else { 1 };
-            !member.is_online() && after_ms > 0 && view.absent_ms(member) >= after_ms * patience
-        };
         let group = |replicaset: &'a Replicaset| {
             let name = &replicaset.name;
-            let (lapsed, crew) = topology.crew(name).partition(is_lapsed);
+            let (lapsed, crew) = topology.crew(name).partition(|member| view.has_lapsed(member));
             Group {
                 replicaset,
                 crew,
@@ -148,7 +141,8 @@ impl<'a> Arrangement<'a> {
 
     fn has_room(&self, instance: &Instance, group: &Group<'_>) -> bool {
         let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |census| census.used_bytes);
-        instance.memory_bytes.is_none_or(|bytes| bytes > used)
+        let is_no_smaller = || instance.memory_bytes >= self.view.state.topology.memory_of(&group.replicaset.name);
+        instance.memory_bytes.is_none_or(|bytes| bytes / 100 * FILL_PERCENT > used) || is_no_smaller()
     }
 
     /// A member that a replicaset does not need. `may_go_on`: no other is in want of it.

@@ -5,7 +5,7 @@ use crate::arrangement::{Arrangement, Group};
 use crate::balance::{Balance, FILL_PERCENT};
 use crate::rules::seating;
 use catalog::relocation::Phase;
-use catalog::{Instance, Relocation, Setting, Tier};
+use catalog::{Instance, InstanceState, Relocation, Setting, Tier};
 use model::ReplicasetName;
 use serde::{Deserialize, Serialize};
 use sharding::MovePhase;
@@ -133,9 +133,11 @@ impl Outlook {
         let is_stuck = |at: &usize| after.holders[*at].weight == 0.0 && after.bytes[*at] > 0;
         let stuck: Vec<usize> = balance.parties().filter(is_stuck).collect();
         let lack = lack(tier, &after, !stuck.is_empty());
-        if balance.moves.is_empty() && balance.parties().all(|at| after.holders[at].is_able) {
-            self.overflow.extend(stuck.iter().map(|at| (balance.replicasets[*at].name.clone(), after.bytes[*at])));
-        }
+        // Buckets that move or are not at hand are stuck only for now: then the sums tell.
+        let is_exact = balance.moves.is_empty() && balance.parties().all(|at| after.holders[at].is_able);
+        let excess = |at: usize| if is_exact { after.bytes[at] } else { after.bytes[at].min(after.shortfall()) };
+        let overflowing = stuck.iter().filter(|at| excess(**at) > 0);
+        self.overflow.extend(overflowing.map(|at| (balance.replicasets[*at].name.clone(), excess(*at))));
         let is_busy = !pairs.is_empty() || !balance.moves.is_empty();
         let is_unsure = !stuck.is_empty() || balance.parties().any(|at| !after.holders[at].is_able);
         let why = match &obstacle {
@@ -238,24 +240,35 @@ impl Outlook {
                 self.wish(format!("master of {name}"), 0, Err(why));
             }
         }
-        let is_forming = |group: &Group<'_>| {
-            !group.has_rows
-                && group
-                    .crew
-                    .iter()
-                    .any(|member| member.state != catalog::InstanceState::Offline && !group.is_in_sync(member))
-        };
-        let is_joining = arrangement.groups.iter().any(is_forming);
-        if (is_joining || !is_at_rest) && self.work[wishes..].iter().all(|work| work.waits) {
-            self.wish(format!("arrange {}", tier.name), 0, Ok("instances without rows are joining replicasets".into()));
+        if self.work[wishes..].iter().all(|work| work.waits)
+            && let Some(why) = forming(view, &arrangement)
+        {
+            self.wish(format!("arrange {}", tier.name), 0, why);
         }
     }
+}
+
+/// What instances without rows are doing.
+fn forming(view: &View<'_>, arrangement: &Arrangement<'_>) -> Option<Why> {
+    let joining = || Ok("instances without rows are joining replicasets".into());
+    let unfinished = arrangement.groups.iter().filter(|group| !group.has_rows).find_map(|group| {
+        let newcomer = group.crew.iter().find(|one| one.state != InstanceState::Offline && !group.is_in_sync(one))?;
+        let members = view.state.topology.members(&group.replicaset.name);
+        let donor = members.min_by_key(|one| (group.replicaset.master.as_ref() != Some(&one.name), one.raft_id))?;
+        Some(match view.answers(donor) {
+            Some(false) if donor.name != newcomer.name => {
+                Err(format!("{} joins {}, which does not answer; start or expel that one", newcomer.name, donor.name))
+            }
+            _ => joining(),
+        })
+    });
+    unfinished.or_else(|| (!arrangement.is_at_rest()).then(joining))
 }
 
 fn copies<'a>(arrangement: &Arrangement<'a>, group: &Group<'a>, tier: &Tier) -> Option<Why> {
     let in_sync = group.crew.iter().filter(|member| group.is_in_sync(member)).count();
     let has = format!("{in_sync} of {} are in sync", arrangement.factor);
-    let is_offline = |member: &Instance| member.state == catalog::InstanceState::Offline && member.transfer.is_none();
+    let is_offline = |member: &Instance| member.state == InstanceState::Offline && member.transfer.is_none();
     Some(match group.crew.iter().find(|member| !group.is_in_sync(member)) {
         Some(member) if is_offline(member) => Err(format!("{has}, and {} is offline", member.name)),
         Some(member) => Ok(format!("{has}; {} is catching up", member.name)),

@@ -50,6 +50,8 @@ impl Survey {
     pub fn take(&mut self, state: &State, answers: impl IntoIterator<Item = (ReplicasetName, Census)>) {
         let topology = &state.topology;
         self.masters.retain(|name, _| topology.replicasets.contains_key(name));
+        // A master that answers no more must not keep the others waiting.
+        self.masters.values_mut().for_each(|census| census.is_rough = false);
         self.tiers.retain(|name, cells| {
             topology.tiers.get(name).is_some_and(|tier| Grid::new(tier.bucket_range()) == cells.grid)
         });

@@ -3,11 +3,14 @@
 //! What is not known is None or absent, and the rules do nothing about it: the module asks, and the next plan knows.
 
 use crate::survey::Survey;
-use catalog::{Instance, MoveId, SchemaId, Setting, State};
+use catalog::{Instance, InstanceState, MoveId, SchemaId, Setting, State};
 use model::{Format, InstanceName, RaftId, ReplicasetName, TierName};
 use replication::Kept;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// An instance that copies its first rows answers nobody: it has this many times `replace_after_s`.
+const JOINING_PATIENCE: u64 = 6;
 
 /// Everything that a plan depends on.
 #[derive(Clone, Debug)]
@@ -154,6 +157,13 @@ impl View<'_> {
     pub fn is_heard(&self, instance: &Instance) -> bool {
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
         self.observed(instance).is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
+    }
+
+    /// Whether the instance has been away for so long that others may take its place.
+    pub fn has_lapsed(&self, instance: &Instance) -> bool {
+        let after_ms = self.state.settings.count(Setting::ReplaceAfterS) as u64 * 1000;
+        let patience = if instance.state == InstanceState::Joining { JOINING_PATIENCE } else { 1 };
+        !instance.is_online() && after_ms > 0 && self.absent_ms(instance) >= after_ms * patience
     }
 
     pub fn absent_ms(&self, instance: &Instance) -> u64 {

@@ -53,6 +53,16 @@ impl Runner for World {
             "create" => self.ask(world::create_table(word(0)?), &mut out)?,
             "drop" => self.ask(world::drop_table(word(0)?), &mut out)?,
             "run" => self.run_plans(steps, &mut out)?,
+            "found" => *self = World::founded(dc, factor, word(0)?.parse()?)?,
+            // The first and the last bucket, the KiB of each, and its requests a second.
+            "rows" => {
+                let each = (word(2)?.parse::<u64>()? << 10, word(3).unwrap_or("0").parse()?);
+                self.rows.extend((word(0)?.parse::<u32>()?..=word(1)?.parse()?).map(|bucket| (bucket, each)));
+            }
+            "memory" => _ = self.memory.insert(word(0)?.into(), word(1)?.parse()?),
+            "alter" => self.ask(world::alter_tier(word(0)?, word(1)?), &mut out)?,
+            "rebalance" => self.rebalance(&mut out)?,
+            "status" => self.status(&mut out)?,
             "show" => self.show(&mut out)?,
             other => return Err(format!("no command {other}").into()),
         }
@@ -70,3 +80,4 @@ macro_rules! scripts {
 }
 
 scripts! { start domains master voters schema schema_slow growth expulsion departure no_heir moves restart tiers disk upgrade }
+scripts! { fullness spares }

@@ -109,8 +109,11 @@ impl ValueSet {
     /// The condition on a column, for people.
     pub fn to_sql(&self, column: &str) -> String {
         let literal = |value: &Value| match value {
-            Value::Integer(_) | Value::Decimal(_) | Value::Double(_) | Value::Boolean(_) => value.to_string(),
-            other => format!("'{}'", other.to_string().replace('\'', "''")),
+            Value::Integer(_) | Value::Decimal(_) | Value::Double(_) | Value::Boolean(_) | Value::Bytes(_) => {
+                value.to_string()
+            }
+            Value::Text(text) => format!("'{}'", text.replace('\'', "''")),
+            other => format!("'{other}'"),
         };
         let side = |(bound, sign): (&Bound<Value>, char)| match bound {
             Included(value) => Some(format!("{column} {sign}= {}", literal(value))),

@@ -90,6 +90,14 @@ impl Scales {
         extent(self.takers().map(|at| self.fullness(at))) / self.mean().max(f64::MIN_POSITIVE)
     }
 
+    /// The bytes of memory at holders without weight, beyond all the room that the others have.
+    pub fn shortfall(&self) -> u64 {
+        let (takers, givers): (Vec<_>, Vec<_>) =
+            self.holders.iter().zip(&self.memory).partition(|(of, _)| of.weight > 0.0);
+        let rooms = takers.iter().map(|(holder, memory)| holder.room.saturating_sub(**memory));
+        rooms.fold(givers.iter().map(|(_, memory)| **memory).sum(), u64::saturating_sub)
+    }
+
     fn fits(&self, piece: usize, holder: usize) -> bool {
         let memory = self.pieces[piece].memory;
         self.memory[holder] + memory <= self.holders[holder].room

@@ -15,11 +15,13 @@ pub struct Options {
     pub are_upgraded: bool,
     /// Whether the cluster also runs tasks, schedules and a role.
     pub has_programs: bool,
+    /// Whether it has two tiers, whose rules, factors and machines change.
+    pub has_tiers: bool,
 }
 
 impl Options {
     pub fn new(seed: u64) -> Self {
-        Self { seed, defect: None, is_traced: false, are_upgraded: false, has_programs: false }
+        Self { seed, defect: None, is_traced: false, are_upgraded: false, has_programs: false, has_tiers: false }
     }
 }
 
@@ -80,6 +82,14 @@ pub enum Defect {
     ForgetsKeys,
     /// The new holder of a role's seat does not wait out the lease of the old one.
     SitsAtOnce,
+    /// Rows from another tier are stored whenever they arrive.
+    StoresLateRows,
+    /// A source serves its rows until it hears that they have changed their tier.
+    SwitchesUnsealed,
+    /// No spare is sent to a replicaset that lacks a member.
+    OverlooksSpares,
+    /// The replicaset that was last given buckets counts its rows several times.
+    Overweighs,
 }
 
 /// The numbers of one run, drawn from its seed. Times are in microseconds of the simulated clock.

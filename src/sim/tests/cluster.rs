@@ -24,6 +24,9 @@ impl Total for Report {
         self.moves += one.moves;
         self.tasks += one.tasks;
         self.turns += one.turns;
+        self.seals += one.seals;
+        self.transfers += one.transfers;
+        self.expulsions += one.expulsions;
     }
 
     fn virtual_us(&self) -> u64 {
@@ -61,6 +64,15 @@ fn tasks_schedules_and_roles_keep_their_promises_on_every_seed() {
         count < 100 || total.tasks > 100 * count && total.turns > 10 * count && total.moves > count / 2,
         "{total:?}"
     );
+}
+
+#[test]
+fn tiers_rules_factors_and_replacements_keep_their_promises_on_every_seed() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 300));
+    let total =
+        run_seeds(first, count, |seed, is_traced| run(Options { is_traced, has_tiers: true, ..Options::new(seed) }));
+    let rarest = total.seals.min(total.transfers).min(total.moves).min(2 * total.expulsions);
+    assert!(count < 100 || rarest > count, "{total:?}");
 }
 
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.

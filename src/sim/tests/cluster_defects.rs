@@ -11,7 +11,8 @@ fn assert_noticed(defect: Defect, seeds: RangeInclusive<u64>, promise: &str) {
     for seed in seeds.clone() {
         let are_upgraded = defect == Defect::RaisesFormatEarly;
         let has_programs = promise.starts_with("once") || promise == "one_holder";
-        let options = Options { defect: Some(defect), are_upgraded, has_programs, ..Options::new(seed) };
+        let has_tiers = matches!(promise, "in_tier" | "one_owner" | "copies" | "rest");
+        let options = Options { defect: Some(defect), are_upgraded, has_tiers, has_programs, ..Options::new(seed) };
         let Err(failure) = run(options) else { continue };
         if failure.what.starts_with(promise) {
             println!("{defect:?} is noticed by seed {seed}");
@@ -121,4 +122,24 @@ fn keys_that_a_move_forgets_let_tasks_run_again() {
 #[test]
 fn a_seat_that_is_taken_at_once_has_two_holders() {
     assert_noticed(Defect::SitsAtOnce, 1..=500, "one_holder");
+}
+
+#[test]
+fn rows_that_are_stored_late_lie_outside_their_tier() {
+    assert_noticed(Defect::StoresLateRows, 1..=500, "in_tier");
+}
+
+#[test]
+fn a_switch_without_a_seal_has_two_tiers_take_writes() {
+    assert_noticed(Defect::SwitchesUnsealed, 1..=500, "one_owner");
+}
+
+#[test]
+fn spares_that_nobody_sends_leave_rows_with_fewer_copies_than_they_could_have() {
+    assert_noticed(Defect::OverlooksSpares, 1..=500, "copies");
+}
+
+#[test]
+fn sizes_that_depend_on_the_last_move_keep_buckets_moving() {
+    assert_noticed(Defect::Overweighs, 1..=500, "rest");
 }

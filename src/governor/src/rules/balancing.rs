@@ -33,6 +33,8 @@ fn give_up(view: &View<'_>, record: &Move) -> Option<Step> {
         _ if record.phase != Copying => return None,
         _ if state.topology.is_draining(to) => abort(format!("replicaset \"{to}\" is leaving")),
         false if is_late => abort(format!("it was not finished after {age_ms} ms")),
+        // Backups and schema changes wait until there are no moves.
+        true if !state.settings.boolean(Setting::Balance) => abort("moves are paused".into()),
         true if is_orphan() => abort(format!("replicaset \"{to}\" has no master")),
         true if is_late && record.buckets.count() > 1 => Op::Upkeep(Upkeep::Halve(id)),
         _ => return None,

@@ -20,7 +20,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
     let is_empty = |name: &ReplicasetName| {
         view.survey.masters.get(name).is_some_and(|census| census.version >= tier.version && census.row_bytes == 0)
-            || !view.state.topology.members(name).any(|member| member.is_online())
+            || view.state.topology.members(name).all(|member| view.has_lapsed(member))
     };
     let op = Op::Upkeep(Upkeep::Abandon(tier.name.clone()));
     view.state

@@ -5,8 +5,7 @@
 use super::{propose, propose_for};
 use crate::arrangement::Arrangement;
 use crate::{Step, View};
-use catalog::{Instance, InstanceState, Move, Op, Part};
-use sharding::MovePhase;
+use catalog::{Instance, InstanceState, Op, Part};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let leaving = view.state.topology.instances.values().filter(|i| i.expelling && i.state != InstanceState::Expelled);
@@ -14,15 +13,15 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 }
 
 fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
-    let placement = &view.state.placement;
     let replicaset = view.state.topology.replicasets.get(&instance.replicaset)?;
-    // Buckets that it got by a move that was given up need no deleting when it goes.
-    let takes_part = |m: &Move| m.from == replicaset.name || (m.to == replicaset.name && m.phase != MovePhase::Aborted);
-    let needed = placement.owns_any(&replicaset.name) || placement.moves.values().any(takes_part);
+    let needed = view.state.placement.needs(&replicaset.name);
+    let is_draining = view.state.topology.is_draining(&replicaset.name);
+    // Rows keep all their copies until they have left.
+    let is_copy = is_draining && instance.is_online() && replicaset.in_sync.contains(&instance.name);
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
     if view.raft.voters.contains(&instance.raft_id)
         || view.raft.is_joint
-        || needed && (alone || awaits_successor(view, instance))
+        || needed && (alone || is_copy || awaits_successor(view, instance))
     {
         return None;
     }
@@ -32,11 +31,10 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
         return None;
     }
     if replicaset.master.as_ref() == Some(&instance.name) {
-        // Only when all members leave: otherwise the rule on masters waits for another member to hand over to.
+        // While it answers and others stay, the rule on masters waits for one of them to hand over to.
         let (name, term) = (replicaset.name.clone(), replicaset.master_term + 1);
         let abdicate = Op::SetMaster { replicaset: name, term, master: None, kept: None };
-        return (alone && view.state.topology.is_draining(&replicaset.name))
-            .then(|| propose_for(view, replicaset, abdicate));
+        return (alone && (is_draining || !instance.is_online())).then(|| propose_for(view, replicaset, abdicate));
     }
     let (name, incarnation) = (instance.name.clone(), instance.incarnation);
     let op = Op::SetInstanceState { instance: name.clone(), incarnation, state: InstanceState::Expelled };
@@ -49,7 +47,9 @@ fn awaits_successor(view: &View<'_>, leaver: &Instance) -> bool {
     let arrangement = Arrangement::of(view, tier);
     arrangement.groups.iter().filter(|group| group.is_in_sync(leaver)).any(|group| {
         let is_coming = |member: &&Instance| {
-            !group.is_in_sync(member) && (member.state != InstanceState::Offline || member.transfer.is_some())
+            !group.is_in_sync(member)
+                && !view.is_full(member)
+                && (member.state != InstanceState::Offline || member.transfer.is_some())
         };
         group.crew.iter().any(is_coming)
             || group.crew.len() < arrangement.factor && arrangement.recruit(group).is_some()

@@ -64,7 +64,11 @@ fn choose(view: &View<'_>) -> BTreeSet<RaftId> {
         lasts && (instance.is_online() && view.can_ask(instance) || votes(instance))
     };
     let mut candidates: Vec<&Instance> = view.state.topology.instances.values().filter(fit).collect();
-    let max = view.state.settings.count(Setting::VotersMax).min(candidates.len()).max(1);
+    let mut max = view.state.settings.count(Setting::VotersMax).min(candidates.len()).max(1);
+    if max < view.raft.voters.len() {
+        // The silent ones must not become a majority because others leave.
+        max = max.min(2 * candidates.iter().filter(|candidate| candidate.is_online()).count().max(1));
+    }
     let wanted = if max.is_multiple_of(2) { max - 1 } else { max };
     let mut chosen: Vec<&Instance> = vec![];
     while chosen.len() < wanted {

@@ -2,6 +2,7 @@
 #![allow(dead_code)] // Each test file uses its part.
 
 use catalog::{Entry, InstanceState, Newcomer, Op, Outcome, State, TierSpec};
+use governor::outlook::Outlook;
 use governor::survey::{Census, Survey};
 use governor::{Action, Fenced, Follows, InStep, Observed, Raft, SchemaReport, Step, View};
 use model::{
@@ -20,7 +21,7 @@ const STEPS_MAX: usize = 1_000;
 
 type Answer<T = ()> = Result<T, Box<dyn Error>>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct World {
     pub state: State,
     pub raft: Raft,
@@ -54,12 +55,23 @@ pub struct World {
     pub rows: BTreeMap<u32, (u64, u32)>,
     /// `memtx_memory` in MiB, where it is not 1024.
     pub memory: BTreeMap<InstanceName, u64>,
+    /// The bytes of all moves that were finished.
+    pub moved_bytes: u64,
     survey: Arc<Survey>,
     pending_ms: u64,
     moves_ms: BTreeMap<u64, u64>,
 }
 
 impl World {
+    /// The instance i1 of the newest build, with a table.
+    pub fn founded(dc: &str, factor: u32, bucket_count: u32) -> Answer<Self> {
+        let mut world = Self { is_new: true, bucket_count: Some(bucket_count), ..Self::default() };
+        world.bootstrap("i1", dc, factor)?;
+        world.run_plans(None, &mut String::new())?;
+        world.propose(create_table("t"))?;
+        world.rebalance(&mut String::new()).map(|()| world)
+    }
+
     pub fn bootstrap(&mut self, name: &str, dc: &str, replication_factor: u32) -> Answer {
         self.propose(Op::Bootstrap {
             cluster: "scene".into(),
@@ -391,11 +403,51 @@ impl World {
                     continue; // One side has no master just now.
                 };
                 self.propose(Op::MoveFinish { id: record.id, source, destination })?;
+                self.moved_bytes += self
+                    .rows
+                    .range(record.buckets.first..=record.buckets.last)
+                    .map(|(_, (bytes, _))| bytes)
+                    .sum::<u64>();
                 writeln!(out, "  moved {} to {}, epoch {}", record.buckets, record.to, record.epoch)?;
             }
             self.propose(Op::MoveDone { id: record.id })?;
         }
         Ok(())
+    }
+
+    /// Comes to rest, and tells the sums of what has moved.
+    pub fn rebalance(&mut self, out: &mut String) -> Answer {
+        let before = self.state.placement.clone();
+        self.take_survey();
+        self.run_plans(None, &mut String::new())?;
+        let mut moved = BTreeMap::<_, (u32, u64)>::new();
+        for (bucket, (bytes, _)) in &self.rows {
+            if let Some(way) =
+                before.owner(*bucket).zip(self.state.placement.owner(*bucket)).filter(|(from, to)| from != to)
+            {
+                let sums = moved.entry(way).or_default();
+                *sums = (sums.0 + 1, sums.1 + bytes);
+            }
+        }
+        for ((from, to), (buckets, bytes)) in moved {
+            writeln!(out, "{from} gave {to} {} MiB in {buckets} buckets", bytes >> 20)?;
+        }
+        Ok(())
+    }
+
+    /// What each replicaset has, and what operators are told.
+    pub fn status(&mut self, out: &mut String) -> Answer {
+        self.take_survey();
+        let outlook = Outlook::of(&self.view());
+        for (name, bytes) in &outlook.bytes {
+            let own = self.rows.iter().filter(|(bucket, _)| self.state.placement.owner(**bucket) == Some(name));
+            let load = Some(own.map(|(_, (_, load))| load).sum::<u32>()).filter(|load| *load > 0);
+            let members: Vec<_> = self.state.topology.members(name).map(|member| member.name.as_str()).collect();
+            let load = load.map_or_else(String::new, |load| format!(", {load} requests a second"));
+            writeln!(out, "{name} ({}): {} MiB{load}", members.join(" "), bytes >> 20)?;
+        }
+        outlook.work.iter().try_for_each(|work| writeln!(out, "{}: {}", work.name, work.why))?;
+        Ok(outlook.reasons.iter().try_for_each(|reason| writeln!(out, "{reason}"))?)
     }
 
     pub fn show(&self, out: &mut String) -> Answer {
@@ -475,6 +527,14 @@ pub fn setting(name: &str, value: i64) -> Op {
 
 pub fn add_tier(name: &str, replication_factor: u32) -> Op {
     Op::AddTier { tier: TierSpec { name: name.into(), replication_factor, bucket_count: 100, can_vote: false } }
+}
+
+pub fn alter_tier(option: &str, value: &str) -> Op {
+    let options = vec![(option.into(), value.parse().map_or_else(|_| Value::Text(value.into()), Value::Integer))];
+    Op::ChangePlacement {
+        change: model::PlacementChange::AlterTier { name: "default".into(), options },
+        by: model::access::ADMIN,
+    }
 }
 
 pub fn create_table(name: &str) -> Op {

@@ -204,6 +204,10 @@ pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &R
         for m in state.placement.moves.values().filter(|m| m.from == *replicaset) {
             leaving.entry(m.id).or_insert_with(|| {
                 let (machine, commands) = Source::new(me.clone(), &view(state, m));
+                if machine.writes() {
+                    // This process may have closed them in an earlier tenure.
+                    storage.reopen(m.id, m.buckets);
+                }
                 let leaving = Leaving::new(storage, m.clone(), machine);
                 work.push((Rc::clone(&leaving), commands));
                 (me.clone(), leaving)

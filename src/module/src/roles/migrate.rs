@@ -21,7 +21,9 @@ pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_migrate", move || {
         while !fiber::is_cancelled() {
             let state = node.state();
-            match state.programs.roles.values().find(|role| role.script().is_some()) {
+            // Tables that change their tier would refuse its steps.
+            let may_run = state.placement.relocation.is_none();
+            match state.programs.roles.values().find(|role| may_run && role.script().is_some()) {
                 None => _ = node.catalog.changed.wait(Deadline::NEVER),
                 Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
                 Some(role) => Runner::take_over(node, &role.name).and_then(Runner::run_file).unwrap_or_else(|error| {

@@ -144,7 +144,10 @@ impl Router {
             self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
             let present = self.snapshot().table_by_id(table).cloned().map_err(Failure::NotSent)?;
             let targets = targets(&present, &selection).map_err(Failure::NotSent)?;
-            let route = if present.has_switched_since(&route.layout.table) { &present } else { route };
+            let (route, selection) = match present.has_switched_since(&route.layout.table) {
+                true => (&*present, selection.rebucketed(&present.writer()).map_err(Failure::NotSent)?.into()),
+                false => (route, Rc::clone(&selection)),
+            };
             let task = |(target, ranges): (Rc<Target>, Vec<BucketRange>)| -> Task<Result<Found, Failure>> {
                 let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
                 Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))

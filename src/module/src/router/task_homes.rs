@@ -1,7 +1,7 @@
 //! In which tier a task lives. Its key says so; its id only names a bucket within each tier, so it is looked for.
 
 use super::tasks::send_to;
-use super::{Router, Snapshot, Target};
+use super::{Master, Router, Snapshot, Target};
 use crate::host::Deadline;
 use crate::node;
 use crud::retry::Failure;
@@ -83,12 +83,7 @@ impl Router {
 
     /// The replicaset that has a row with this id.
     pub fn holder_of(&self, id: Id, deadline: Deadline) -> Result<Option<Rc<Target>>, Failure> {
-        let has_it = |target: &Rc<Target>| match send_to(target, model::access::ADMIN, &Request::Exists(id), deadline)?
-        {
-            answer if Reader::new(&answer).bool() == Ok(false) => Err(Failure::Refused(no_such_task(id), 0)),
-            _ => Ok(Rc::clone(target)),
-        };
-        match self.search(id, deadline, has_it) {
+        match self.search(id, deadline, |target| find_at(target, id, deadline).map(|()| Rc::clone(target))) {
             Err(Failure::Refused(error, _)) if error.code == Code::NoSuchTask => Ok(None),
             found => found.map(Some),
         }
@@ -104,8 +99,18 @@ impl Router {
         let (snapshot, node) = (self.snapshot(), node::get().map_err(Failure::NotSent)?);
         let tiers = snapshot.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
         let (mut absence, mut doubt) = (Failure::Refused(no_such_task(id), 0), None);
-        for tier in tiers {
-            match ask(&snapshot.master_in(Some(&tier.buckets), id)?) {
+        let mut targets =
+            tiers.iter().map(|tier| snapshot.master_in(Some(&tier.buckets), id)).collect::<Result<Vec<_>, _>>()?;
+        // What is here waits for no other tier.
+        targets.sort_by_key(|target| !matches!(target.master, Some(Master::Here)));
+        for target in &targets {
+            match ask(target) {
+                // A master without the task calls its token stale too.
+                Err(stale @ Failure::Refused(Error { code: Code::StaleToken, .. }, _))
+                    if tiers.len() == 1 || find_at(target, id, deadline).is_ok() =>
+                {
+                    return Err(stale);
+                }
                 Err(failure @ Failure::Refused(Error { code: Code::NoSuchTask | Code::StaleToken, .. }, _)) => {
                     absence = failure
                 }
@@ -124,6 +129,12 @@ impl Router {
         }
         Err(doubt.unwrap_or(absence))
     }
+}
+
+/// Errors: `NoSuchTask` when the replicaset has no row with this id.
+fn find_at(target: &Rc<Target>, id: Id, deadline: Deadline) -> Result<(), Failure> {
+    let answer = send_to(target, model::access::ADMIN, &Request::Exists(id), deadline)?;
+    if Reader::new(&answer).bool() == Ok(false) { Err(Failure::Refused(no_such_task(id), 0)) } else { Ok(()) }
 }
 
 fn is_final(failure: &Failure) -> bool {

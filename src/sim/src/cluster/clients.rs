@@ -4,17 +4,13 @@ use super::acks::Waiting;
 use super::node::{Asker, Node, Then};
 use super::raft::Input;
 use super::store::{Change, Key, WriteId};
-use super::terms::{BUCKETS, KEYS};
+use super::terms::KEYS;
 use super::world::World;
 use crate::catalog_machine::table;
 use crate::invariants::Verdict;
 use crate::scenario::Defect;
 use catalog::{Entry, Op};
-use model::{BucketId, SchemaChange, Value};
-
-pub fn bucket_of(key: Key) -> BucketId {
-    (key % u64::from(BUCKETS)) as BucketId + 1
-}
+use model::{SchemaChange, Value};
 
 impl World {
     /// One client reads or writes one key, mostly at an instance that serves it.
@@ -72,6 +68,7 @@ impl World {
         let (mut list, target) = (process.store.list(key).to_vec(), process.store.written() + 1);
         list.push(id);
         process.moves.wrote(key);
+        process.relocating.wrote(key);
         let waiting = Waiting { target, key, list, floor, is_write: true, since_us: now_us, step: None };
         self.write_rows(number, vec![Change::Append { key, id }], Then::Write(waiting));
     }
@@ -81,7 +78,8 @@ impl World {
         node.process().is_some_and(|process| process.serves(self.clock_of(node.number)) && process.permits(key).0)
     }
 
-    /// Checks that no two instances are master of the same replicaset, and that no bucket is active twice.
+    /// Checks that no two instances are master of the same replicaset, that no bucket is active twice, and that rows
+    /// lie in their tiers.
     pub fn check_masters(&mut self) -> Verdict {
         let (mut serving, mut writers) = (Vec::new(), Vec::new());
         for node in self.nodes.values() {
@@ -91,7 +89,14 @@ impl World {
             {
                 serving.push((replicaset.name.clone(), node.number, replicaset.master_term));
                 let taken = (0..KEYS).filter(|key| process.permits(*key).1);
-                writers.extend(taken.map(|key| (bucket_of(key), node.number)));
+                writers.extend(taken.map(|key| (key, node.number)));
+                if let Some(table) = process.state.schema.tables.get(super::tiers::TABLE) {
+                    process
+                        .store
+                        .lists
+                        .keys()
+                        .try_for_each(|key| self.promises.in_tier.stores(&replicaset.tier, table, *key))?;
+                }
             }
         }
         self.promises.one_owner.take(&writers)?;

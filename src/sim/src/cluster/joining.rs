@@ -77,6 +77,7 @@ impl World {
             heard_master_us: None,
             acks: super::acks::Acks { durable: store.written(), ..Default::default() },
             moves: super::moves::Moves::default(),
+            relocating: Default::default(),
             tenant: Default::default(),
             told: BTreeMap::new(),
             was_ready: false,
@@ -100,8 +101,9 @@ impl World {
         let others: Vec<u64> =
             self.nodes.values().filter(|node| node.process().is_some()).map(|node| node.number).collect();
         let Some(member) = self.rng.pick(&others).copied() else { return };
+        let succeeds = self.predecessor(number);
         let Some(node) = self.nodes.get_mut(&number) else { return };
-        let (instance, replaces) = (node.newcomer(), node.identity.replaces.clone());
+        let (instance, replaces) = (catalog::Newcomer { succeeds, ..node.newcomer() }, node.identity.replaces.clone());
         let Run::Joining(joining) = &mut node.run else { return };
         if joining.call > 0 && now_us < joining.since_us + JOIN_US {
             return;
@@ -113,7 +115,7 @@ impl World {
         self.calls += 1;
         let call = self.calls;
         *joining = Joining { call, since_us: now_us, is_copying: false };
-        let op = Op::Join { instance, tier: "default".into(), replaces };
+        let op = Op::Join { instance, tier: node.tier.clone(), replaces };
         let Ok(entry) = Entry::new(op).to_bytes() else { return };
         self.send(number, member, Letter::Join { call, from: number, entry });
     }
@@ -206,7 +208,7 @@ impl World {
         let forgets = self.options.defect == Some(Defect::ForgetsEarlierLives);
         let adopts = self.options.defect != Some(Defect::KeepsIncarnation);
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
-        let newcomer = node.newcomer();
+        let (newcomer, tier) = (node.newcomer(), node.tier.clone());
         let Some(process) = node.process_mut() else { return Ok(()) };
         if process.is_founder && process.state.cluster.is_none() {
             return self.found(number, newcomer);
@@ -229,7 +231,7 @@ impl World {
                 self.on_change(number)
             }
             None => {
-                let op = Op::Join { instance: newcomer, tier: "default".into(), replaces: None };
+                let op = Op::Join { instance: newcomer, tier, replaces: None };
                 let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
                 let leader = process.raft.leader();
                 let is_me = leader == Some(process.raft_id);

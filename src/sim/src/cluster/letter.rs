@@ -4,6 +4,7 @@
 use super::moves::Rows;
 use super::store::{Key, Row, Store};
 use catalog::MoveId;
+use catalog::relocation::Envelope;
 use governor::Observed;
 use model::{RaftId, ReplicasetName};
 use replication::Vclock;
@@ -106,6 +107,14 @@ pub enum Letter {
     Released {
         id: MoveId,
     },
+    /// Rows for another tier, and that they are on all members in sync there.
+    Parcel {
+        envelope: Box<Envelope>,
+        rows: Rows,
+    },
+    Receipt {
+        parcel: u64,
+    },
 }
 
 impl Letter {
@@ -143,6 +152,8 @@ impl Letter {
             Letter::MovePulled { .. } => 16,
             Letter::AskRelease { .. } => 17,
             Letter::Released { .. } => 18,
+            Letter::Parcel { .. } => 19,
+            Letter::Receipt { .. } => 20,
         }
     }
 }

@@ -63,6 +63,8 @@ impl World {
         if process.master_term().is_none() {
             process.is_writable = false;
         }
+        let is_set_free = process.record().is_some_and(|me| me.uuid == process.uuid && me.transfer.is_some());
+        process.is_stray |= is_set_free && process.incarnation > 0;
         let seen = process.store.seen;
         let is_past = process.replicaset().is_some_and(|replicaset| replicaset.history.is_past(seen));
         if is_past && process.incarnation > 0 {
@@ -70,6 +72,7 @@ impl World {
         }
         self.take_over(number);
         self.follow_moves(number)?;
+        self.relocate(number)?;
         self.place_newcomers(number);
         self.tell(number);
         self.answer_clients(number)?;
@@ -113,12 +116,7 @@ impl World {
         }
         self.trace.say(self.now_us, || format!("i{number} throws its data away"));
         self.wipes += 1;
-        let old = node.uuid();
-        node.identity.life += 1;
-        node.identity.replaces = Some(old);
-        node.identity.raft_id = None;
-        node.disk = super::journal::Journal::default();
-        node.run = Run::Down;
+        node.discard_data(Some(node.uuid()));
         self.start(number)
     }
 

@@ -13,6 +13,7 @@
 //! | `member` | reports, whom an instance follows, mastership and lease |
 //! | `rows`, `acks` | Tarantool's replication, and the waiting for it |
 //! | `moves` | both sides of a move of buckets |
+//! | `tiers`, `relocation` | an operator who changes tiers, rules and machines; rows on their way to another tier |
 //! | `tasks`, `roles` | tasks and schedules; roll-outs and the seat of a role |
 //! | `joining` | the start of a process |
 //! | `store`, `journal`, `node` | Tarantool's data, its disk, the machine |
@@ -30,11 +31,13 @@ mod node;
 mod office;
 mod raft;
 mod recovery;
+mod relocation;
 mod roles;
 mod rows;
 mod store;
 mod tasks;
 mod terms;
+mod tiers;
 mod world;
 
 pub use world::{Report, run};

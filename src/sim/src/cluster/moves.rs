@@ -2,17 +2,17 @@
 //! drives them. Rows that they store or delete wait for the members in sync like any others.
 
 use super::acks::Waiting;
-use super::clients::bucket_of;
 use super::journal::Transaction;
 use super::letter::Letter;
 use super::node::{Asker, Process, Then, number_of};
 use super::raft::Input;
 use super::store::{Change, Key, WriteId};
 use super::terms::KEYS;
+use super::tiers::bucket_of;
 use super::world::World;
 use crate::invariants::Verdict;
+use catalog::relocation::Stage;
 use catalog::{Entry, Move, MoveId, Op, State};
-use sharding::BucketRange;
 use sharding::moves::{
     Answer, Destination, DestinationCommand, MoveView, Pull, Pulled, Source, SourceCommand, SourceState, Tenure,
 };
@@ -34,12 +34,17 @@ pub enum Step {
     /// The beginning of a slice; the rest did not come.
     Cut(u64),
     Deleted,
+    /// Rows of a relocation that this machine has sent under this number.
+    Parcel(u64, u64),
+    /// A master's part of a relocation's phase.
+    Part(Stage),
 }
 
 /// A move out of here.
 pub struct Leaving {
     tenure: Tenure,
     record: Move,
+    keys: Vec<Key>,
     machine: Source<Key, Key>,
     latest: Option<(Pulled<Key>, Rows)>,
 }
@@ -74,7 +79,7 @@ impl Moves {
 
     /// A client wrote a key.
     pub fn wrote(&mut self, key: Key) {
-        for one in self.leaving.values_mut().filter(|one| one.record.buckets.contains(bucket_of(key))) {
+        for one in self.leaving.values_mut().filter(|one| one.keys.contains(&key)) {
             if one.machine.writes() {
                 one.machine.wrote(key);
             }
@@ -85,18 +90,19 @@ impl Moves {
 impl Process {
     /// Whether a key may be read, and written, on this instance, if it serves at all.
     pub fn permits(&self, key: Key) -> (bool, bool) {
-        let tier = "default".into();
-        let bucket = bucket_of(key);
+        let Some(bucket) = bucket_of(&self.state, key).filter(|_| !self.relocating.is_sealed(&self.state)) else {
+            return (false, false);
+        };
         let mut moves = self.state.placement.moves.values();
-        if let Some(record) = moves.find(|record| record.tier == tier && record.buckets.contains(bucket)) {
+        if let Some(record) = moves.find(|record| record.buckets.contains(bucket)) {
             return self.moves.permits(record, self);
         }
-        let owner = self.state.placement.map(&tier).and_then(|map| map.owner(bucket));
+        let owner = self.state.placement.owner(bucket);
         let owns = self.record().is_some_and(|record| owner == Some(&record.replicaset));
         (owns, owns)
     }
 
-    fn tenure(&self) -> Option<Tenure> {
+    pub fn tenure(&self) -> Option<Tenure> {
         let tenure = self.state.topology.tenure(&self.record()?.replicaset)?;
         (tenure.instance == self.name && tenure.incarnation == self.incarnation).then_some(tenure)
     }
@@ -113,8 +119,10 @@ fn view(state: &State, record: &Move) -> MoveView {
     }
 }
 
-fn keys_of(buckets: BucketRange) -> impl Iterator<Item = Key> {
-    (0..KEYS).filter(move |key| buckets.contains(bucket_of(*key)))
+/// The keys that would lie in the buckets of a move, whichever tier they are in now.
+fn keys_of(state: &State, record: &Move) -> Vec<Key> {
+    let Some(tier) = state.topology.tiers.get(&record.tier).map(catalog::Tier::buckets) else { return vec![] };
+    (0..KEYS).filter(|key| record.buckets.contains(sharding::bucket_in(&tier, *key))).collect()
 }
 
 impl World {
@@ -137,7 +145,10 @@ impl World {
                 let (machine, orders) = Source::new(me.clone(), &seen);
                 deletes.extend(orders.contains(&SourceCommand::DeleteCopy).then_some(record.id));
                 let (tenure, record) = (me.clone(), record.clone());
-                leaving.insert(record.id, Leaving { tenure, record, machine, latest: None });
+                leaving.insert(
+                    record.id,
+                    Leaving { tenure, keys: keys_of(&state, &record), record, machine, latest: None },
+                );
             }
             if home.as_ref() == Some(&record.to) && !arriving.contains_key(&record.id) {
                 let (machine, command) = Destination::new(me.clone(), &seen);
@@ -172,12 +183,12 @@ impl World {
 
     fn delete_copy(&mut self, number: u64, id: MoveId) {
         let Some(one) = self.process(number).and_then(|process| process.moves.leaving.get(&id)) else { return };
-        let buckets = one.record.buckets;
-        self.change_rows(number, id, Step::Deleted, keys_of(buckets).map(|key| (key, None)).collect());
+        let rows = one.keys.iter().map(|key| (*key, None)).collect();
+        self.change_rows(number, id, Step::Deleted, rows);
     }
 
     /// Writes rows of a move, and waits for the members in sync.
-    fn change_rows(&mut self, number: u64, id: MoveId, step: Step, rows: Rows) {
+    pub fn change_rows(&mut self, number: u64, id: MoveId, step: Step, rows: Rows) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
         let Some(tenure) = process.tenure() else { return };
@@ -202,6 +213,13 @@ impl World {
         if process.tenure().as_ref() != Some(tenure) {
             return Ok(());
         }
+        if let Step::Parcel(from, parcel) = step {
+            self.send(number, from, Letter::Receipt { parcel });
+            return Ok(());
+        }
+        if let Step::Part(stage) = step {
+            return self.say_done(number, stage);
+        }
         if let Step::Deleted = step {
             let orders = process.moves.leaving.get(&id).map_or(vec![], |one| one.machine.deleted());
             let is_due = orders.contains(&SourceCommand::ProposeDone);
@@ -213,7 +231,7 @@ impl World {
             Step::Wiped => one.machine.wiped(),
             Step::Stored(slice) => one.machine.stored(slice),
             Step::Cut(slice) => one.machine.interrupted(slice),
-            Step::Deleted => None,
+            Step::Deleted | Step::Parcel(..) | Step::Part(_) => None,
         };
         self.carry_move_out(number, id, command)
     }
@@ -223,11 +241,11 @@ impl World {
         let state = &process.state;
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
         let source = state.topology.tenure(&one.record.from).map(|source| number_of(source.instance.as_str()));
-        let buckets = one.record.buckets;
         match command {
             Some(DestinationCommand::Wipe) if !one.is_busy => {
                 one.is_busy = true;
-                self.change_rows(number, id, Step::Wiped, keys_of(buckets).map(|key| (key, None)).collect());
+                let rows = keys_of(state, &one.record).into_iter().map(|key| (key, None)).collect();
+                self.change_rows(number, id, Step::Wiped, rows);
             }
             Some(DestinationCommand::Pull(pull)) => {
                 source.into_iter().for_each(|to| self.send(number, to, Letter::MovePull { id, pull: pull.clone() }));
@@ -263,7 +281,7 @@ impl World {
         let super::node::Process { moves, state, store, .. } = process;
         let Some(one) = moves.leaving.get_mut(&id) else { return };
         let seen = view(state, &one.record);
-        let keys: Vec<Key> = keys_of(one.record.buckets).collect();
+        let keys = &one.keys;
         let mut rows: Rows = Vec::new();
         let row = |key: Key| (key, store.lists.get(&key).cloned());
         let mut room = 0..CHANGED_MAX;

@@ -9,7 +9,7 @@ use super::store::Store;
 use catalog::{Instance, Newcomer, Replicaset, State};
 use consensus::{Node as Raft, Outgoing};
 use governor::{Fenced, Follows, Observed, SchemaReport};
-use model::{Format, InstanceName, RaftId};
+use model::{Format, InstanceName, RaftId, TierName};
 use replication::Vclock;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,6 +39,8 @@ pub struct Identity {
 
 pub struct Node {
     pub number: u64,
+    pub tier: TierName,
+    pub failure_domain: BTreeMap<String, String>,
     pub identity: Identity,
     pub disk: Journal<Then>,
     pub run: Run,
@@ -161,6 +163,7 @@ pub struct Process {
     pub heard_master_us: Option<u64>,
     pub acks: Acks,
     pub moves: Moves,
+    pub relocating: super::relocation::Relocating,
     pub tenant: super::roles::Tenant,
     /// By instances that take themselves for the leader: the report that was told last, and the question that waits for
     /// news, since when.
@@ -218,13 +221,19 @@ impl Node {
         !matches!(self.run, Run::Down)
     }
 
+    /// Ends the process and empties the disk. `replaces` is what the next process says of the data.
+    pub fn discard_data(&mut self, replaces: Option<String>) {
+        self.identity = Identity { life: self.identity.life + 1, replaces, raft_id: None };
+        (self.disk, self.run) = (Journal::default(), Run::Down);
+    }
+
     /// How the instance introduces itself.
     pub fn newcomer(&self) -> Newcomer {
         Newcomer {
             name: name_of(self.number),
             uuid: self.uuid(),
             address: address_of(self.number),
-            failure_domain: BTreeMap::new(),
+            failure_domain: self.failure_domain.clone(),
             lost_power: false,
             labels: Default::default(),
             succeeds: None,

@@ -2,7 +2,7 @@
 //! carries out.
 
 use super::letter::Letter;
-use super::node::{Asker, number_of};
+use super::node::{Asker, Process, number_of};
 use super::raft::Input;
 use super::world::{BEAT_US, World};
 use crate::invariants::Verdict;
@@ -22,6 +22,8 @@ const ROUND_US: u64 = 500_000;
 /// How long to wait for the end of a proposal, and of what was asked of other instances that do not answer.
 const STEP_US: u64 = 5_000_000;
 const REQUEST_US: u64 = 250_000;
+/// How often masters are asked for their sizes.
+const SURVEY_US: u64 = 500_000;
 /// Steps planned in one go.
 const PLANS_MAX: usize = 20;
 const NS_IN_US: u64 = 1_000;
@@ -35,6 +37,7 @@ pub struct Office {
     /// The round under way: its number, and when it began.
     round: Option<(u64, u64)>,
     leader: Leader,
+    surveyed_us: u64,
     /// Questions on their way to instances: their numbers, and when they left.
     calls: BTreeMap<InstanceName, (u64, u64)>,
 }
@@ -51,11 +54,25 @@ impl World {
         }
         if process.office.as_ref().is_none_or(|office| office.term != term) {
             let leader = Leader::new(clock_us * NS_IN_US, BEAT_US * NS_IN_US);
-            process.office = Some(Office { term, is_ready: false, round: None, leader, calls: BTreeMap::new() });
+            process.office =
+                Some(Office { term, is_ready: false, round: None, leader, surveyed_us: 0, calls: BTreeMap::new() });
         }
         self.begin_round(number, clock_us)?;
         self.ask_everybody(number, clock_us);
+        self.survey(number, clock_us)?;
         self.plan(number)
+    }
+
+    fn survey(&mut self, number: u64, clock_us: u64) -> Verdict {
+        if self.office(number).is_none_or(|office| clock_us < office.surveyed_us + SURVEY_US) {
+            return Ok(());
+        }
+        let answers = self.censuses();
+        if let Some(Process { office: Some(office), state, .. }) = self.process(number) {
+            office.surveyed_us = clock_us;
+            office.leader.surveyed(state, answers);
+        }
+        if self.options.has_tiers { self.keep_house(number) } else { Ok(()) }
     }
 
     fn office(&mut self, number: u64) -> Option<&mut Office> {
@@ -166,7 +183,7 @@ impl World {
         };
         let mut view = office.leader.look(&process.state, raft, clock_us * NS_IN_US);
         distort(&mut view.instances, defect, &process.state.topology);
-        governor::plan(&view)
+        if process.state.has_tiers() { office.leader.plan(&view) } else { governor::plan(&view) }
     }
 
     fn carry_step_out(&mut self, number: u64, action: Action, clock_us: u64) -> Verdict {
@@ -176,7 +193,9 @@ impl World {
             office.leader.begin(key.clone(), until_us * NS_IN_US);
         }
         match action.step {
+            Step::Propose(entry) if self.options.defect == Some(Defect::OverlooksSpares) && is_transfer(&entry.op) => {}
             Step::Propose(entry) => {
+                self.report.transfers += u64::from(is_transfer(&entry.op));
                 self.check_offline(number, &entry.op)?;
                 self.check_removed(number, &entry.op)?;
                 let entry = entry.to_bytes().map_err(super::world::text)?;
@@ -212,7 +231,8 @@ impl World {
         let Some(process) = self.process(number) else { return Ok(()) };
         let offline_after_us = process.state.settings.count(Setting::OfflineAfterMs) as u64 * 1_000;
         let report = process.office.as_ref().and_then(|office| office.leader.report(instance));
-        if report.is_some_and(|report| report.stray || report.incarnation != Some(*incarnation)) {
+        let is_set_free = process.state.topology.instances.get(instance).is_some_and(|one| one.transfer.is_some());
+        if is_set_free || report.is_some_and(|report| report.stray || report.incarnation != Some(*incarnation)) {
             return Ok(());
         }
         let patience_us = offline_after_us + 2 * ASK_AGAIN_US;
@@ -241,6 +261,10 @@ impl World {
         let mut well = removed.into_iter().filter(has_room);
         well.try_for_each(|member| self.promises.accuracy.removed(member, now_us, patience_us))
     }
+}
+
+fn is_transfer(op: &Op) -> bool {
+    matches!(op, Op::Upkeep(catalog::Upkeep::Transfer { .. }))
 }
 
 /// What a leader that is built wrongly makes of what it has observed.

@@ -192,20 +192,23 @@ impl World {
         let (position, reads) = (entry.position, self.reads(number));
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
-        let mut is_applied = false;
+        let mut applied = None;
         if let Payload::Data { data, .. } = &entry.payload {
             let decoded = Entry::from_bytes(data, reads).map_err(unreadable)?;
-            is_applied = matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. });
+            applied =
+                matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. }).then_some(decoded.op);
         }
         let digest = digest(&process.state)?;
         let asker = process.proposals.remove(&position.index);
         self.promises.agreement.applies(raft_id, position, digest)?;
-        if is_applied {
-            let topology = self.nodes.get(&number).and_then(|node| Some(&node.process()?.state.topology));
-            topology.map_or(Ok(()), |topology| self.promises.in_sync.stands(topology))?;
+        if let Some((op, state)) =
+            applied.as_ref().zip(self.nodes.get(&number).and_then(|node| Some(&node.process()?.state)))
+        {
+            self.promises.in_sync.stands(&state.topology, |name| state.has_tiers() && !state.placement.needs(name))?;
+            self.promises.copies.after(op, state)?;
         }
         let Some((term, asker)) = asker else { return Ok(()) };
-        let index = Some(position.index).filter(|_| term == position.term && is_applied);
+        let index = Some(position.index).filter(|_| term == position.term && applied.is_some());
         self.answer_proposal(number, asker, index)
     }
 

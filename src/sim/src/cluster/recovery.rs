@@ -4,20 +4,35 @@ use super::node::Node;
 use super::terms::KEYS;
 use super::world::World;
 use crate::invariants::Verdict;
+use crate::invariants::rest::UNREST_MAX_US;
 use catalog::InstanceState;
 use std::collections::BTreeMap;
 
 /// How long recovery may take. What may come together: a process that could not announce itself and restarts, a
 /// diverged replica that is found out and discards its data and its vote, a copy that got lost, and the elections and
 /// leases between.
-pub const RECOVERY_MAX_US: u64 = 60_000_000;
+const RECOVERY_MAX_US: u64 = 60_000_000;
 
 impl World {
+    /// Tiers may have to be arranged anew first.
+    pub fn recovery_max_us(&self) -> u64 {
+        RECOVERY_MAX_US + if self.options.has_tiers { UNREST_MAX_US } else { 0 }
+    }
+
     /// Looks whether the cluster has recovered; true when it has, and nothing is missing.
     pub fn probe(&mut self) -> Result<bool, String> {
         let missing = self.missing();
         if let Some(healed) = &self.healed {
             healed.recovers(self.now_us, missing.as_deref())?;
+        }
+        let leader = self.leader().and_then(|leader| self.nodes.get(&leader)?.process());
+        if let Some(leader) = leader.filter(|_| self.options.has_tiers) {
+            let healed_us = self.now_us - self.terms.faulty_us;
+            self.promises.rest.stands_at(leader.state.version, healed_us)?;
+            if missing.is_some() || !self.promises.rest.is_reached(healed_us) {
+                return Ok(false);
+            }
+            self.promises.copies.at_rest(&leader.state)?;
         }
         if missing.is_some() {
             return Ok(false);
@@ -65,6 +80,13 @@ impl World {
         }
         if !leader.state.placement.moves.is_empty() {
             return Some("buckets are on their way".into());
+        }
+        if let Some(relocation) = &leader.state.placement.relocation {
+            return Some(format!("rows are changing their tier: {relocation:?}"));
+        }
+        let has_taker = |tier| topology.replicasets_of(tier).any(|of| of.weight > 0 && !topology.is_draining(&of.name));
+        if let Some(leaver) = topology.instances.values().find(|one| !one.stays() && has_taker(&one.tier)) {
+            return Some(format!("{} has not left", leaver.name));
         }
         if leader.state.schema.pending.is_some() {
             return Some("a schema change is pending".into());

@@ -56,4 +56,10 @@ impl Terms {
             message_bytes_max: *rng.pick(&[4_000, 1 << 20]).unwrap_or(&0),
         }
     }
+
+    /// The same with machines for a second tier, a busy operator, and spares that step in within a run.
+    pub fn with_tiers(mut self, rng: &mut Rng) -> Self {
+        self.settings.insert("replace_after_s".into(), Value::Integer(rng.range(1, 6) as i64));
+        Self { nodes: rng.range(5, 9), operator_every_us: 700_000, faults_every_us: 2 * self.faults_every_us, ..self }
+    }
 }

@@ -7,8 +7,8 @@ use super::raft::Input;
 use super::store::{Key, Store};
 use super::terms::Terms;
 use crate::invariants::{
-    Accuracy, Acknowledged, Agreement, Commit, Durability, InSync, Liveness, Once, OneLeader, OneMaster, OneOwner,
-    Verdict,
+    Accuracy, Acknowledged, Agreement, Commit, Copies, Durability, InSync, InTier, Liveness, Once, OneLeader,
+    OneMaster, OneOwner, Rest, Verdict,
 };
 use crate::network::Network;
 use crate::queue::Queue;
@@ -53,6 +53,11 @@ pub struct Report {
     pub tasks: u64,
     /// Steps that instances proposed in roll-outs.
     pub turns: u64,
+    /// How often a source sealed its rows for another tier.
+    pub seals: u64,
+    /// Instances that were sent to another replicaset, and that left the cluster.
+    pub transfers: u64,
+    pub expulsions: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -119,6 +124,9 @@ pub struct Promises {
     pub acknowledged: Acknowledged,
     pub accuracy: Accuracy,
     pub once: Once,
+    pub in_tier: InTier,
+    pub copies: Copies,
+    pub rest: Rest,
 }
 
 pub struct World {
@@ -166,6 +174,7 @@ impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
         let terms = Terms::draw(&mut rng);
+        let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
         Self {
             network: Network::new(terms.quality.clone()),
             trace: Trace::new(options.is_traced),
@@ -209,13 +218,16 @@ impl World {
         for number in 1..=self.terms.nodes {
             let clock =
                 Clock { ahead_us: self.rng.range(1, 1_000_000_000), rate_ppm: self.rng.range(985_000, 1_015_000) };
+            let (tier, failure_domain) = self.place_of(number);
             let node = Node {
                 number,
+                tier,
+                failure_domain,
                 identity: Identity { life: 0, replaces: None, raft_id: None },
                 disk: super::journal::Journal::default(),
                 run: Run::Down,
                 starts: 0,
-                reads: if self.options.has_programs { Format::NEWEST } else { Format::FIRST },
+                reads: if self.options.has_programs || self.options.has_tiers { Format::NEWEST } else { Format::FIRST },
                 frozen_until_us: 0,
                 tick_us: self.rng.range(45_000, 55_000),
                 clock,
@@ -276,7 +288,7 @@ impl World {
             Event::Deliver { from, to, start, letter } => self.deliver(from, to, start, letter)?,
             Event::Start { number } => self.start(number)?,
             Event::Heal => {
-                self.healed = Some(Liveness::within(self.now_us, super::recovery::RECOVERY_MAX_US));
+                self.healed = Some(Liveness::within(self.now_us, self.recovery_max_us()));
                 self.heal()?;
                 self.queue.schedule(self.now_us + PROBE_US, Event::Probe);
             }
@@ -311,6 +323,7 @@ impl World {
         match event {
             Event::Fault => self.fault(),
             Event::Client => self.client(),
+            _ if self.options.has_tiers && self.rng.chance(3, 4) => self.change_placement(),
             _ if self.options.has_programs => self.operate().and_then(|()| self.deploy()),
             _ => self.operate(),
         }
@@ -332,6 +345,7 @@ impl World {
         self.answer_clients(number)?;
         self.govern(number)?;
         self.move_on(number)?;
+        self.relocate(number)?;
         self.check_masters()?;
         if self.options.has_programs {
             self.tend_role(number)?;
@@ -494,6 +508,11 @@ impl World {
                 self.released(to, id);
                 Ok(())
             }
+            Letter::Parcel { envelope, rows } => {
+                self.take_parcel(to, from, &envelope, rows);
+                Ok(())
+            }
+            Letter::Receipt { parcel } => self.take_receipt(to, parcel),
             Letter::Placed { .. } | Letter::Copied { .. } => Ok(()),
         }
     }

@@ -1,18 +1,19 @@
-//! A replicaset that ever had a master has a member in sync, its master among them; else none could take over without
+//! A replicaset that has rows has a member in sync, its master among them; else none could take over without
 //! losing writes (Lin et al., "PacificA: replication in log-based distributed storage systems", 2008).
 
 use super::Verdict;
 use catalog::topology::Topology;
+use model::ReplicasetName;
 
 #[derive(Debug, Default)]
 pub struct InSync;
 
 impl InSync {
     /// The catalog has come to this.
-    pub fn stands(&self, topology: &Topology) -> Verdict {
+    pub fn stands(&self, topology: &Topology, is_spare: impl Fn(&ReplicasetName) -> bool) -> Verdict {
         for replicaset in topology.replicasets.values().filter(|replicaset| replicaset.master_term > 0) {
             let name = &replicaset.name;
-            if replicaset.in_sync.is_empty() {
+            if replicaset.in_sync.is_empty() && !is_spare(name) {
                 return Err(format!("in_sync: nobody of {name} is in sync in term {}", replicaset.master_term));
             }
             if let Some(master) = replicaset.master.as_ref().filter(|master| !replicaset.in_sync.contains(*master)) {
@@ -47,10 +48,10 @@ mod tests {
         let op = Op::Bootstrap { cluster: "c".into(), id, instance, tier, settings: BTreeMap::new() };
         state.apply(1, &Entry::new(op));
         let mut topology = Topology::clone(&state.topology);
-        InSync.stands(&topology).unwrap();
+        InSync.stands(&topology, |_| false).unwrap();
         topology.replicasets.values_mut().for_each(|replicaset| replicaset.in_sync.clear());
-        assert!(InSync.stands(&topology).is_err());
+        assert!(InSync.stands(&topology, |_| false).is_err());
         topology.replicasets.values_mut().for_each(|replicaset| _ = replicaset.in_sync.insert("i2".into()));
-        assert!(InSync.stands(&topology).is_err(), "the master is not");
+        assert!(InSync.stands(&topology, |_| false).is_err(), "the master is not");
     }
 }

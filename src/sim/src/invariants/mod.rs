@@ -4,27 +4,33 @@ pub mod accuracy;
 pub mod acknowledged;
 pub mod agreement;
 pub mod commit;
+pub mod copies;
 pub mod durability;
 pub mod in_sync;
+pub mod in_tier;
 pub mod linearizable;
 pub mod liveness;
 pub mod once;
 pub mod one_leader;
 pub mod one_master;
 pub mod one_owner;
+pub mod rest;
 
 pub use accuracy::Accuracy;
 pub use acknowledged::Acknowledged;
 pub use agreement::Agreement;
 pub use commit::Commit;
+pub use copies::Copies;
 pub use durability::Durability;
 pub use in_sync::InSync;
+pub use in_tier::InTier;
 pub use linearizable::Linearizable;
 pub use liveness::Liveness;
 pub use once::Once;
 pub use one_leader::OneLeader;
 pub use one_master::OneMaster;
 pub use one_owner::OneOwner;
+pub use rest::Rest;
 
 /// Ok, or what is wrong.
 pub type Verdict = Result<(), String>;

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 pub struct OneOwner;
 
 impl OneOwner {
-    /// All that would take writes now: the bucket, and the machine.
-    pub fn take(&self, writers: &[(u32, u64)]) -> Verdict {
+    /// All that would take writes now: a key of the bucket, and the machine.
+    pub fn take(&self, writers: &[(u64, u64)]) -> Verdict {
         let mut owners = BTreeMap::new();
-        for (bucket, number) in writers {
-            if let Some(other) = owners.insert(*bucket, *number).filter(|other| other != number) {
-                return Err(format!("one_owner: i{other} and i{number} both take writes for bucket {bucket}"));
+        for (key, number) in writers {
+            if let Some(other) = owners.insert(*key, *number).filter(|other| other != number) {
+                return Err(format!("one_owner: i{other} and i{number} both take writes for key {key}"));
             }
         }
         Ok(())

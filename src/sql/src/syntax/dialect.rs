@@ -180,7 +180,10 @@ impl Dialect for PicodataDialect {
             sign @ (Token::Minus | Token::Plus) => {
                 let op = if *sign == Token::Minus { UnaryOperator::Minus } else { UnaryOperator::Plus };
                 parser.advance_token();
+                // Views and checks are kept as texts, in which `- -a` would come out as a comment.
+                let is_doubled = op == UnaryOperator::Minus && parser.peek_token_ref().token == Token::Minus;
                 let operand = parser.parse_subexpr(self.prec_value(Precedence::AtTz));
+                let operand = operand.map(|expr| if is_doubled { Expr::Nested(Box::new(expr)) } else { expr });
                 return Some(operand.map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }));
             }
             _ => return None,

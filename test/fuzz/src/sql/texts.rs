@@ -30,7 +30,9 @@ fn look(text: &str) {
     if let Some(completed) = scanned.ok().filter(|_| parsed.is_ok()).and_then(|scanned| written(&scanned.tokens)) {
         let again = scan(&completed, &TextLimits::default()).expect("what was taken once is taken again");
         assert_eq!(written(&again.tokens).as_ref(), Some(&completed), "{text}");
-        if let Some(shown) = query(&parsed) {
+        // It may be shown with more parentheses than a text may have.
+        let fits = |shown: &String| parse(shown).err().is_none_or(|error| error.code != model::Code::LimitExceeded);
+        if let Some(shown) = query(&parsed).filter(fits) {
             assert_eq!(settled(&completed), settled(&shown), "{text}");
         }
     }

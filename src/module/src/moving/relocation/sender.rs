@@ -28,7 +28,7 @@ const ROUNDS_MAX: u32 = 16;
 const GATHER_MS: u64 = 10;
 /// How long tables stay sealed in the first attempt, and how often that doubles.
 const SEALED_MS: u64 = 200;
-const DOUBLINGS_MAX: u32 = 4;
+const DOUBLINGS_MAX: u32 = 8;
 
 thread_local! {
     static PARCELS: Cell<u64> = const { Cell::new(0) };

@@ -73,6 +73,12 @@ fn target(args: &[u8]) -> Result<PathBuf> {
 
 /// Instances are copied one after the other: a bucket that moved meanwhile would be in two copies or in none.
 fn check_buckets_rest(state: &State) -> Result<()> {
+    if let Some(relocation) = &state.placement.relocation {
+        let error = Error::new(Code::Conflict, format!("{} is still under way", relocation.statement));
+        return Err(
+            error.with_hint("let it end with `picodata balance on`, or end it with ALTER TABLE ... CANCEL MOVE")
+        );
+    }
     let balances = state.settings.get(Setting::Balance) == Value::Boolean(true);
     if state.topology.replicasets.len() < 2 || !balances && state.placement.moves.is_empty() {
         return Ok(());

@@ -20,6 +20,7 @@ use datafusion::arrow::buffer::Buffer;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::ipc::reader::StreamDecoder;
+use datafusion::arrow::ipc::root_as_message;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_map_len, write_nil, write_str, write_uint};
 use model::{Code, Error, Result, TableId};
@@ -287,6 +288,7 @@ impl FrameDecoder {
             return hollow(&self.schema, rows);
         }
         let mut body = Buffer::from_vec(frame).slice(HEAD_BYTES);
+        check_messages(&body).ok_or_else(broken)?;
         let batch = next_batch(&mut self.stream, &mut body)?.ok_or_else(broken)?;
         if batch.num_rows() != rows || !body.is_empty() {
             return Err(broken());
@@ -294,6 +296,24 @@ impl FrameDecoder {
         // The planner's schema knows of metadata and nullability that rows need not carry.
         RecordBatch::try_new(self.schema.clone(), batch.columns().to_vec()).map_err(|_| broken())
     }
+}
+
+/// None unless these are whole IPC messages without compression, for which Arrow allocates whatever length they claim.
+fn check_messages(mut bytes: &[u8]) -> Option<()> {
+    while !bytes.is_empty() {
+        let (length, rest) = bytes.strip_prefix(&[0xff; 4])?.split_first_chunk()?;
+        let (head, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        if head.is_empty() {
+            break;
+        }
+        let message = root_as_message(head).ok()?;
+        let batch = message.header_as_record_batch().or_else(|| message.header_as_dictionary_batch()?.data());
+        if batch.is_some_and(|batch| batch.compression().is_some()) {
+            return None;
+        }
+        bytes = rest.get(usize::try_from(message.bodyLength()).ok()?..)?;
+    }
+    Some(())
 }
 
 /// The next batch of an IPC stream; None when more bytes are needed. Arrow's reader trusts some of the numbers in a stream and
@@ -318,6 +338,7 @@ pub fn ship(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Vec<u8>> {
 /// Errors: `Argument` when the bytes are none.
 pub fn unship(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
     let (rows, stream) = bytes.split_first_chunk::<8>().ok_or_else(broken)?;
+    check_messages(stream).ok_or_else(broken)?;
     let mut decoder = StreamDecoder::new();
     let mut rest = Buffer::from(stream);
     let mut batches = Vec::new();

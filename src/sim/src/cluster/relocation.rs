@@ -1,0 +1,174 @@
+//! Keys on their way to another tier: the catalog's phases and its `Gate`, driven as the module drives them.
+
+use super::letter::Letter;
+use super::moves::{Rows, Step};
+use super::node::{Process, number_of};
+use super::store::Key;
+use super::terms::KEYS;
+use super::tiers::{TABLE, bucket_by, bucket_of};
+use super::world::World;
+use crate::invariants::Verdict;
+use crate::scenario::Defect;
+use catalog::relocation::{Envelope, Gate, Phase, Stage};
+use catalog::{Op, State, Upkeep};
+use model::ReplicasetName;
+use sharding::Tenure;
+use std::collections::{BTreeMap, BTreeSet};
+
+const PARCEL_KEYS: usize = 2;
+/// After this, what has had no answer is done again.
+const AGAIN_US: u64 = 200_000;
+const SEALED_US: u64 = 600_000;
+
+#[derive(Default)]
+pub struct Relocating {
+    gate: Gate,
+    sender: Option<Sender>,
+    /// The stage in which this process sealed its keys, and when.
+    seal: Option<(Stage, u64)>,
+    /// What it last told the catalog about, and when.
+    told: Option<(Stage, u64)>,
+}
+
+struct Sender {
+    of: (u64, Tenure),
+    /// The keys that leave, with their next owners.
+    leavers: BTreeMap<Key, ReplicasetName>,
+    /// Those that have never arrived, and those that have changed since they were sent.
+    uncopied: BTreeSet<Key>,
+    changed: BTreeSet<Key>,
+    /// The number of the parcel on its way, its keys, and when it left.
+    flight: Option<(u64, Vec<Key>, u64)>,
+}
+
+impl Relocating {
+    pub fn is_sealed(&self, state: &State) -> bool {
+        self.seal.zip(state.placement.relocation.as_ref()).is_some_and(|((stage, _), now)| stage == now.stage())
+    }
+
+    /// A client wrote a key.
+    pub fn wrote(&mut self, key: Key) {
+        if let Some(sender) = self.sender.as_mut().filter(|sender| sender.leavers.contains_key(&key)) {
+            sender.changed.insert(key);
+        }
+    }
+
+    /// Whether to tell the catalog of a stage now.
+    fn is_due(&mut self, stage: Stage, now_us: u64) -> bool {
+        let is_due = self.told.is_none_or(|(told, at_us)| told != stage || now_us >= at_us + AGAIN_US);
+        self.told = if is_due { Some((stage, now_us)) } else { self.told };
+        is_due
+    }
+}
+
+impl Sender {
+    fn new(state: &State, home: &ReplicasetName, of: (u64, Tenure)) -> Self {
+        let leaver = |key| {
+            let next = state.schema.tables.get(TABLE)?.location.shadow.as_ref()?;
+            let (from, to) =
+                (state.placement.owner(bucket_of(state, key)?)?, state.placement.owner(bucket_by(next, key))?);
+            (from == home && to != home).then(|| (key, to.clone()))
+        };
+        let leavers: BTreeMap<_, _> = (0..KEYS).filter_map(leaver).collect();
+        Self { of, uncopied: leavers.keys().copied().collect(), leavers, changed: BTreeSet::new(), flight: None }
+    }
+}
+
+impl World {
+    /// A master does what the relocation wants of it now.
+    pub fn relocate(&mut self, number: u64) -> Verdict {
+        let (now_us, seals) = (self.now_us, self.options.defect != Some(Defect::SwitchesUnsealed));
+        let Some(process) = self.process(number).filter(|process| process.is_writable) else { return Ok(()) };
+        let Some(relocation) = process.state.placement.relocation.clone() else { return Ok(()) };
+        let Some((tenure, home)) = process.tenure().zip(process.record().map(|me| me.replicaset.clone())) else {
+            return Ok(());
+        };
+        let Process { state, relocating, store, .. } = process;
+        let (stage, is_awaited) = (relocation.stage(), state.awaited(&relocation).contains(&home));
+        if !relocation.is_undecided() {
+            if is_awaited && relocating.is_due(stage, now_us) {
+                let tier = state.topology.replicasets.get(&home).and_then(|home| state.placement.map(&home.tier));
+                let is_copy = |key: &&Key| bucket_of(state, **key).and_then(|bucket| tier?.owner(bucket)).is_none();
+                let copies = store.lists.keys().filter(is_copy).map(|key| (*key, None)).collect();
+                self.change_rows(number, relocation.id, Step::Part(stage), copies);
+            }
+            return Ok(());
+        }
+        let is_settled = !state.placement.moves.values().any(|record| relocation.involves(&record.tier));
+        if !is_settled || !state.owners_in(&relocation.from).contains(&home) {
+            return Ok(());
+        }
+        let of = (relocation.id, tenure);
+        relocating.sender.take_if(|sender| sender.of != of);
+        let sender = relocating.sender.get_or_insert_with(|| Sender::new(state, &home, of));
+        let (is_copied, is_even) = (sender.uncopied.is_empty(), sender.changed.is_empty() && sender.flight.is_none());
+        let sealed_us = relocating.seal.filter(|_| relocating.is_sealed(state)).map(|(_, at_us)| now_us - at_us);
+        match relocation.phase {
+            _ if !is_copied => {}
+            Phase::Sealing if sealed_us.is_none() && seals => {
+                relocating.seal = Some((stage, now_us));
+                self.report.seals += 1;
+            }
+            Phase::Sealing if sealed_us > Some(SEALED_US) && relocating.is_due(stage, now_us) => {
+                self.propose(number, Op::Upkeep(Upkeep::Reopen { id: relocation.id, round: relocation.round }))?;
+            }
+            phase if is_awaited && (is_even || phase == Phase::Copying) && relocating.is_due(stage, now_us) => {
+                self.change_rows(number, relocation.id, Step::Part(stage), vec![]);
+            }
+            _ => {}
+        }
+        self.send_parcel(number, home);
+        Ok(())
+    }
+
+    /// Sends some keys as they are now, unless a parcel is on its way.
+    fn send_parcel(&mut self, number: u64, home: ReplicasetName) -> Option<()> {
+        self.calls += 1;
+        let (now_us, parcel) = (self.now_us, self.calls);
+        let Process { state, relocating, store, .. } = self.process(number)?;
+        let Sender { of, leavers, uncopied, changed, flight } = relocating.sender.as_mut()?;
+        changed.extend(
+            flight.take_if(|(.., at_us)| now_us >= *at_us + AGAIN_US).into_iter().flat_map(|(_, keys, _)| keys),
+        );
+        let due = || uncopied.iter().chain(changed.iter()).copied();
+        let to = leavers.get(&due().next().filter(|_| flight.is_none())?)?;
+        let receiver = state.topology.tenure(to)?;
+        let keys: Vec<Key> = due().filter(|key| leavers.get(key) == Some(to)).take(PARCEL_KEYS).collect();
+        let rows = keys.iter().map(|key| (*key, store.lists.get(key).cloned())).collect();
+        changed.retain(|key| !keys.contains(key));
+        *flight = Some((parcel, keys, now_us));
+        let machine = number_of(receiver.instance.as_str());
+        let envelope =
+            Envelope { relocation: of.0, from: (home, of.1.clone()), to: (to.clone(), receiver), number: parcel };
+        self.send(number, machine, Letter::Parcel { envelope: envelope.into(), rows });
+        Some(())
+    }
+
+    pub fn take_parcel(&mut self, number: u64, from: u64, envelope: &Envelope, rows: Rows) {
+        let is_careless = self.options.defect == Some(Defect::StoresLateRows);
+        let is_addressed =
+            |process: &&mut Process| process.is_writable && process.tenure().as_ref() == Some(&envelope.to.1);
+        let Some(process) = self.process(number).filter(is_addressed) else { return };
+        let is_late = process.state.version >= envelope.relocation;
+        if process.relocating.gate.admit(&process.state, envelope).is_ok() || is_careless && is_late {
+            self.change_rows(number, envelope.relocation, Step::Parcel(from, envelope.number), rows);
+        }
+    }
+
+    pub fn take_receipt(&mut self, number: u64, parcel: u64) -> Verdict {
+        if let Some(sender) = self.process(number).and_then(|process| process.relocating.sender.as_mut())
+            && let Some((_, keys, _)) = sender.flight.take_if(|(sent, ..)| *sent == parcel)
+        {
+            sender.uncopied.retain(|key| !keys.contains(key));
+        }
+        self.relocate(number)
+    }
+
+    /// All members in sync have what the master had when its part of a stage was done.
+    pub fn say_done(&mut self, number: u64, stage: Stage) -> Verdict {
+        let done = |me: &mut Process| {
+            Some(Upkeep::PhaseDone { stage, replicaset: me.record()?.replicaset.clone(), tenure: me.tenure()? })
+        };
+        self.process(number).and_then(done).map_or(Ok(()), |done| self.propose(number, Op::Upkeep(done)))
+    }
+}

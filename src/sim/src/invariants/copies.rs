@@ -1,0 +1,39 @@
+//! Rows never have fewer copies than they could: none that they need is set free, and no spare idles while they lack one.
+
+use super::Verdict;
+use catalog::{Instance, Op, Replicaset, State, Upkeep};
+
+#[derive(Debug, Default)]
+pub struct Copies;
+
+fn lacks_copies(state: &State, replicaset: &Replicaset) -> bool {
+    let factor = state.topology.tiers.get(&replicaset.tier).map_or(0, |tier| tier.replication_factor as usize);
+    replicaset.in_sync.len() < factor && state.placement.owns_any(&replicaset.name)
+}
+
+impl Copies {
+    /// An operation has led to this catalog.
+    pub fn after(&self, op: &Op, state: &State) -> Verdict {
+        let Op::Upkeep(Upkeep::Transfer { instance, .. }) = op else { return Ok(()) };
+        let home =
+            state.topology.instances.get(instance).and_then(|one| state.topology.replicasets.get(&one.replicaset));
+        match home.filter(|home| lacks_copies(state, home)) {
+            Some(home) => Err(format!("copies: {} is left with {:?} for {instance}", home.name, home.in_sync)),
+            None => Ok(()),
+        }
+    }
+
+    /// The governor has nothing left to do.
+    pub fn at_rest(&self, state: &State) -> Verdict {
+        let topology = &state.topology;
+        let is_spare = |one: &&Instance| one.is_online() && one.stays() && !state.placement.holds_rows(&one.replicaset);
+        for short in
+            topology.replicasets.values().filter(|of| lacks_copies(state, of) && !topology.is_draining(&of.name))
+        {
+            if let Some(spare) = topology.instances_of(&short.tier).find(is_spare) {
+                return Err(format!("copies: {} has only {:?}, and {} is idle", short.name, short.in_sync, spare.name));
+            }
+        }
+        Ok(())
+    }
+}

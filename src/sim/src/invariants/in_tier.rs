@@ -1,0 +1,19 @@
+//! A row lies in the tier that its rule names, and in another only while it is on its way from or to that one.
+
+use super::Verdict;
+use model::{Table, TierName, Value};
+
+#[derive(Debug, Default)]
+pub struct InTier;
+
+impl InTier {
+    /// A master in this tier, which knows the table so, has a row with this key.
+    pub fn stores(&self, tier: &TierName, table: &Table, key: u64) -> Verdict {
+        let (location, value) = (&table.location, Value::Integer(key as i64));
+        let allowed: Vec<&TierName> = match &location.present {
+            Some(present) => [present].into_iter().chain(&location.shadow).map(|by| &by.tier_of(&value).tier).collect(),
+            None => table.tiers(),
+        };
+        if allowed.contains(&tier) { Ok(()) } else { Err(format!("in_tier: key {key} of {allowed:?} lies in {tier}")) }
+    }
+}

@@ -1,0 +1,31 @@
+//! Once faults and changes stop, moves stop: of buckets, of masters and of instances.
+
+use super::Verdict;
+
+/// Longer than any rule of the governor waits before it acts.
+const QUIET_US: u64 = 7_000_000;
+/// How long after the last fault the catalog may still change.
+pub const UNREST_MAX_US: u64 = 90_000_000;
+
+#[derive(Debug, Default)]
+pub struct Rest {
+    version: u64,
+    since_us: u64,
+}
+
+impl Rest {
+    /// The catalog has this version, so long after the last fault.
+    pub fn stands_at(&mut self, version: u64, healed_us: u64) -> Verdict {
+        if version > self.version {
+            *self = Self { version, since_us: healed_us };
+        }
+        match self.since_us > UNREST_MAX_US {
+            true => Err(format!("rest: the catalog still changes {} ms after the last fault", healed_us / 1000)),
+            false => Ok(()),
+        }
+    }
+
+    pub fn is_reached(&self, healed_us: u64) -> bool {
+        healed_us >= self.since_us + QUIET_US
+    }
+}

@@ -1,0 +1,112 @@
+"""What the tests of fullness, tiers and machines share."""
+
+import itertools
+import threading
+
+from harness import wait_until
+
+MIB = 1 << 20
+FILL = """local name, first, last, bytes, tenant = ...
+local body, rows = ('x'):rep(bytes), {}
+for id = first, last do
+    table.insert(rows, tenant ~= nil and {tenant, id, body} or {id, body})
+    if #rows * (bytes + 200) > 1e6 or id == last then
+        local answer = require('picodata').crud.replace_many(name, rows, {noreturn = true, timeout = 60})
+        assert(answer == nil or answer.errors == nil)
+        rows = {}
+    end
+end"""
+PLAIN = "CREATE TABLE t (id INT PRIMARY KEY, body TEXT)"
+BY_TENANT = "CREATE TABLE t (tenant INT, id INT, body TEXT, PRIMARY KEY (tenant, id)) DISTRIBUTED BY (tenant)"
+
+
+def fill(db, rows, row_bytes, tenant=None):
+    """Rows with ids from 1 in the table t."""
+    db.eval(FILL, "t", 1, rows, row_bytes, tenant)
+
+
+def work(db):
+    return {item["name"]: item for item in db.status()["work"]}
+
+
+def why(db, name, words):
+    """Waits until some work has these words in its reason."""
+    return wait_until(lambda: words in work(db)[name]["why"], f"'{name}' to say '{words}'", 60)
+
+
+def wait_rest(db, timeout_s=90):
+    """Waits until every wish is fulfilled."""
+
+    def is_at_rest():
+        if left := work(db):
+            raise KeyError(left)
+        return True
+
+    wait_until(is_at_rest, "all work to end", timeout_s)
+
+
+def join(cluster, **config):
+    """Starts one more instance, and waits until the cluster knows it."""
+    instance = cluster.add(**config).start()
+    wait_until(lambda: cluster.running()[0].state_of(instance), f"{instance.name} to join")
+    return instance
+
+
+def add_tier(cluster, name, size, options="bucket_count = 70", **config):
+    """A tier with its instances, which are returned."""
+    cluster[0].sql(f"CREATE TIER {name} WITH ({options})")
+    instances = [join(cluster, tier=name, **config) for _ in range(size)]
+    wait_rest(cluster[0])
+    cluster.wait_whole()
+    return instances
+
+
+def start_with_tier(cluster, size):
+    """Starts a cluster whose last instances are of the tier `eu`."""
+    founders, others = cluster[:-size], cluster[-size:]
+    for instance in founders:
+        instance.config["peers"] = [founder.address for founder in founders]
+        instance.start()
+    factor = cluster.wait_whole().config["replication_factor"]
+    cluster[0].sql(f"CREATE TIER eu WITH (replication_factor = {factor}, bucket_count = 700)")
+    for instance in others:
+        instance.config["tier"] = "eu"
+        instance.start()
+    wait_rest(cluster.wait_whole()[0])
+    return cluster
+
+
+def stored(instance, table):
+    """The rows that lie on an instance, whether or not anybody is shown them."""
+    return [row[1:] for row in instance.eval("return box.space[...]:select()", table)[0]]
+
+
+def held_bytes(instance):
+    return instance.eval("return box.space.t:bsize()")[0]
+
+
+class Loop(threading.Thread):
+    """Calls `step(number)` again and again during a `with` block, at whose end its error is raised."""
+
+    def __init__(self, step):
+        super().__init__(daemon=True)
+        self.step, self.is_over, self.error, self.count = step, False, None, 0
+
+    def run(self):
+        try:
+            for number in itertools.takewhile(lambda _: not self.is_over, itertools.count()):
+                self.step(number)
+                self.count += 1
+        except BaseException as error:
+            self.error = error
+
+    def __enter__(self):
+        self.start()
+        wait_until(lambda: self.count or self.error, "the first step")
+        return self
+
+    def __exit__(self, *_):
+        self.is_over = True
+        self.join()
+        if self.error:
+            raise self.error

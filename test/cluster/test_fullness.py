@@ -1,0 +1,155 @@
+"""Balancing by bytes and load, and what operators see of it."""
+
+import random
+
+import pytest
+from harness import wait_until
+from placing import BY_TENANT, MIB, PLAIN, Loop, fill, held_bytes, join, wait_rest, why, work
+from programs import Client, keys_on, refusal, user
+
+
+def apart(sizes):
+    return (max(sizes) - min(sizes)) * len(sizes) / sum(sizes)
+
+
+def test_twice_the_bytes_in_as_many_buckets_are_evened_out(workshop):
+    cluster = workshop.cluster(3, bucket_count=600).start().wait_balanced()
+    db = cluster[0]
+    db.sql(PLAIN)
+    db.call("balance", "off")
+    fill(db, 12_000, 1000)
+    keys = db.eval("return box.space.t:pairs():map(function(row) return row[2] end):totable()")[0]
+    db.call("crud.replace_many", "t", [[key, "y" * 2000] for key in keys], {"noreturn": True})
+    why(db, "balance default", "paused")
+    assert 2 * MIB < db.call("plan")["bytes"] < 3 * MIB
+    db.call("balance", "on")
+    wait_rest(db)
+    assert (
+        apart([held_bytes(instance) + 36 * instance.eval("return box.space.t:len()")[0] for instance in cluster]) < 0.03
+    )
+    assert db.call("plan")["moves"] == [] and "moves begin above 10%" in db.call("plan")["reasons"][0]
+
+
+def test_a_weight_follows_the_memory_until_it_is_set(workshop):
+    cluster = workshop.cluster(1, memtx_memory=128 * MIB).start()
+    db = cluster[0]
+    join(cluster, memtx_memory=256 * MIB)
+    for weight, buckets in [("auto", 2000), (1, 1500), (0, 0), ("auto", 2000)]:
+        db.call("set_weight", "default_2", weight)
+        wait_rest(db)
+        assert db.replicaset("default_2")["buckets"] == buckets
+
+
+def test_moves_fill_nobody_above_85_percent_and_an_expulsion_that_would_is_refused(workshop):
+    cluster = workshop.cluster(1, memtx_memory=1024 * MIB).start()
+    db = cluster[0]
+    db.sql(PLAIN)
+    fill(db, 90_000, 4000)
+    join(cluster, memtx_memory=320 * MIB)
+    wait_rest(db)
+    assert "of default_1 would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", db.name)
+    db.call("set_weight", "default_1", 0)
+    why(db, "balance default", "add a replicaset")
+    assert 0.8 < cluster[1].eval("return box.slab.info().arena_used")[0] / (320 * MIB) <= 0.85
+    assert db.sql("SELECT count(*) FROM t") == [[90_000]]
+
+
+def test_hot_buckets_are_exchanged_and_one_that_is_hot_alone_is_named(workshop):
+    db = workshop.cluster(2, bucket_count=300).start().wait_balanced()[0]
+    db.sql(PLAIN)
+    fill(db, 3000, 200)
+    wait_rest(db)
+    keys, client = keys_on(db, "default_1", 7), Client(db)
+    get = "require('fiber').sleep(0.05) for _, key in ipairs(...) do require('picodata').crud.get('t', key) end"
+    with Loop(lambda _: client.connection.eval(get, [keys[:1] * 300 + keys[1:] * 20])):
+        why(db, "load of default_1", f"bucket {db.call('bucket_id', 't', keys[0])} has")
+        wait_until(lambda: set(keys) & set(keys_on(db, "default_1", 7)) == {keys[0]}, "the others to leave")
+
+
+def test_a_move_under_way_is_slowed_paused_and_freed(workshop):
+    cluster = workshop.cluster(1).start()
+    db = cluster[0]
+    db.sql(BY_TENANT)
+    fill(db, 30_000, 1000, tenant=1)
+    other = join(cluster)
+    why(db, "balance default", f"bucket {db.call('bucket_id', 't', [1, 1])} alone has")
+    plan = db.call("set_weight", "default_1", 0, {"dry_run": True})
+    assert [(move["from"], move["to"], move["bytes"] // MIB) for move in plan["moves"]] == [
+        ("default_1", "default_2", 29)
+    ]
+    assert db.replicaset("default_1")["weight"] == 1
+    db.call("balance", 1)
+    db.call("set_weight", "default_1", 0)
+    wait_until(lambda: held_bytes(other) > MIB, "the move to begin")
+    db.call("balance", "off")
+    why(db, "balance default", "paused")
+    db.call("crud.delete", "t", [1, 1])
+    wait_until(lambda: not db.status()["moves"], "a time for a backup")
+    assert work(db)["balance default"]["waits"] and held_bytes(other) < 29 * MIB
+    db.call("balance", "on")
+    wait_rest(db)
+    assert (held_bytes(db), db.sql("SELECT count(*) FROM t")) == (0, [[29_999]])
+
+
+@pytest.mark.parametrize("engine", ["memtx", "vinyl"])
+def test_rows_that_change_and_trade_unique_keys_arrive_as_they_are(workshop, engine):
+    db = workshop.cluster(2, bucket_count=2).start().wait_balanced()[0]
+    columns = "tenant INT, id INT, seat INT, body TEXT, PRIMARY KEY (tenant, id), UNIQUE (tenant, seat)"
+    db.sql(f"CREATE TABLE t ({columns}) USING {engine} DISTRIBUTED BY (tenant)")
+    seats, client, dice = {n: n for n in range(3000)}, Client(db), random.Random(1)
+    db.call("crud.insert_many", "t", [[1, n, n, "x" * 500] for n in seats])
+
+    def hand_on(number):
+        old, new = dice.choice(list(seats)), (number + 3000) * dice.choice([-1, 1])
+        client.call("crud.delete", "t", [1, old])
+        seats[new] = seats.pop(old)
+        client.call("crud.insert", "t", [1, new, seats[new], "x" * 500])
+
+    db.call("balance", 3)
+    with Loop(hand_on):
+        for full, empty in [("default_1", "default_2"), ("default_2", "default_1")] * 2:
+            db.call("set_weight", full, 1)
+            db.call("set_weight", empty, 0)
+            wait_rest(db)
+    assert dict(db.sql("SELECT id, seat FROM t")) == seats
+
+
+def test_a_bucket_of_300_mib_leaves_while_it_is_written_to(workshop):
+    cluster = workshop.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()
+    db, client = cluster[0], Client(cluster[0])
+    db.sql(BY_TENANT)
+    fill(db, 75_000, 4200, tenant=1)
+    db.call("set_setting", "move_timeout_s", 1)
+    with Loop(lambda number: client.call("crud.insert", "t", [1, -number, ""])) as writer:
+        db.call("set_weight", "default_1", 0)
+        wait_rest(db)
+    assert held_bytes(cluster.master_of("default_1")) == 0
+    assert db.sql("SELECT count(*) FROM t") == [[75_000 + writer.count]]
+
+
+def test_sizes_outlast_a_restart_under_another_master(workshop):
+    cluster = workshop.cluster(2, replication_factor=2, bucket_count=30).start()
+    cluster[0].sql(PLAIN)
+    fill(cluster[0], 5000, 1000)
+    wait_until(lambda: all(list(i.folder.rglob("picodata.sizes")) for i in cluster), "both to keep the sizes")
+    cluster.kill()
+    cluster.start()
+    wait_until(lambda: 4.9 * MIB < (cluster[0].replicaset("default_1")["bytes"] or 0) < 5.1 * MIB, "the sizes")
+
+
+def test_bad_requests_change_nothing(cluster):
+    db = cluster[0]
+    nobody = user(db, "nobody")
+    wait_rest(db)
+    version = db.status()["catalog_version"]
+    for weight in [-1, 0.5, "much", float("nan"), 10**7, [1]]:
+        assert "default_1" in refusal("ARGUMENT", db.call, "set_weight", "default_1", weight)
+    for speed in [0, -1, "fast", True]:
+        refusal("ARGUMENT", db.call, "balance", speed)
+    assert "dry_run" in refusal("ARGUMENT", db.call, "expel", "i1", {"dryrun": True})
+    refusal("ARGUMENT", db.call, "expel", [])
+    assert "i9" in refusal("NO_SUCH_INSTANCE", db.call, "expel", ["i1", "i9"])
+    assert "last" in refusal("ARGUMENT", db.call, "expel", [instance.name for instance in cluster])
+    for call in [("balance", "off"), ("expel", "i1"), ("set_weight", "default_1", 2), ("sql", "CREATE TIER x")]:
+        assert "pico_operator" in refusal("ACCESS_DENIED", nobody.call, *call)
+    assert db.status()["catalog_version"] == version

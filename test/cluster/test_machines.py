@@ -1,0 +1,158 @@
+"""Instances that come, change their replicasets, and go."""
+
+import pytest
+from harness import wait_until
+from placing import PLAIN, Loop, add_tier, fill, join, stored, wait_rest, why
+from programs import refusal
+
+
+def filled(cluster):
+    cluster.start()
+    cluster[0].sql(PLAIN)
+    fill(cluster[0], 500, 10)
+    return cluster
+
+
+def holders(db):
+    """The members in sync of each replicaset with rows."""
+    return sorted(r["in_sync"] for r in db.status()["replicasets"] if r["buckets"])
+
+
+def test_six_machines_in_three_zones_are_three_replicasets(workshop):
+    cluster = filled(workshop.cluster(1, replication_factor=2, failure_domain={"region": "eu", "zone": "a"}))
+    for zone in "abbcc":
+        join(cluster, failure_domain={"region": "eu", "zone": zone})
+        wait_rest(cluster[0])
+    zones = [{cluster.by_name(name).config["failure_domain"]["zone"] for name in pair} for pair in holders(cluster[0])]
+    assert sorted(map(sorted, zones)) == [["a", "b"], ["a", "c"], ["b", "c"]]
+    assert cluster[0].sql("SELECT count(*) FROM t") == [[500]]
+
+
+def test_the_factor_changes_without_fewer_copies_than_the_smaller(workshop):
+    cluster = filled(workshop.cluster(1, replication_factor=3))
+    db = cluster[0]
+    join(cluster), join(cluster)
+    wait_rest(db)
+    connection = db.connect()
+
+    def check(number):
+        connection.call("picodata.crud.insert", "t", [-number, ""])
+        assert len(connection.call("picodata.status")[0]["replicasets"][0]["in_sync"]) >= 2
+
+    with Loop(check) as writer:
+        for factor in (2, 3):
+            db.sql(f"ALTER TIER default SET (replication_factor = {factor}) WAIT APPLIED GLOBALLY")
+            assert [len(members) for members in holders(db)] == [factor]
+    cluster[2].disconnect()
+    assert len(stored(cluster[2], "t")) == 500 + writer.count
+    db.sql("ALTER TIER default SET (replication_factor = 4)")
+    why(db, "copies of default_1", "no spare")
+
+
+@pytest.fixture
+def pair_and_spare(workshop):
+    cluster = filled(workshop.cluster(1, replication_factor=2))
+    join(cluster), join(cluster)
+    wait_rest(cluster[0])
+    wait_until(lambda: all(i["voter"] for i in cluster[0].status()["instances"]), "three voters")
+    return cluster
+
+
+def test_a_spare_takes_the_place_of_a_member_that_stays_away(pair_and_spare):
+    db, member, _ = pair_and_spare
+    member.kill()
+    why(db, "copies of default_1", "i2 is offline")
+    db.call("set_setting", "replace_after_s", 2)
+    wait_until(lambda: holders(db) == [["i1", "i3"]], "the spare to be in sync", 60)
+    member.start()
+    wait_until(lambda: db.state_of(member) == "Online" and stored(member, "t") == [], "i2 to be the spare", 60)
+    wait_rest(db)
+
+
+def test_who_is_expelled_waits_for_the_spare(pair_and_spare):
+    db, member, _ = pair_and_spare
+    db.call("expel", member.name)
+    member.exit_code(60)
+    assert holders(db) == [["i1", "i3"]]
+
+
+def test_a_dead_spare_holds_nothing_up(pair_and_spare):
+    db, _, spare = pair_and_spare
+    spare.kill()
+    db.sql("CREATE TABLE more (id INT PRIMARY KEY)")
+    db.call("expel", spare.name)
+    wait_until(lambda: db.state_of(spare) == "Expelled", "the expulsion")
+
+
+def test_a_newcomer_replaces_only_one_that_is_dead(pair_and_spare):
+    db, member, _ = cluster = pair_and_spare
+    for name, words in [("i2", "it answers"), ("i22", 'did you mean "i2"')]:
+        refused = cluster.add(replaces=name).start()
+        assert refused.exit_code() != 0 and words in refused.log()
+    member.kill()
+    new = join(cluster, replaces="i2")
+    wait_rest(db)
+    assert (holders(db), db.state_of(member)) == ([["i1", new.name]], "Expelled")
+
+
+def test_the_last_copy_is_neither_expelled_nor_replaced(workshop):
+    cluster = filled(workshop.cluster(3))
+    db = cluster[0]
+    wait_rest(db)
+    cluster[2].kill()
+    wait_until(lambda: db.state_of(cluster[2]) == "Offline", "i3 to be missed")
+    assert "picodata recover i3" in refusal("ARGUMENT", db.call, "expel", ["i2", "i3"])
+    refused = cluster.add(replaces="i3").start()
+    assert refused.exit_code() != 0 and "picodata recover i3" in refused.log()
+    # The others go on without it.
+    db.call("expel", "i2")
+    wait_until(lambda: stored(cluster[1], "t") == [] if cluster[1].is_running() else True, "i2 to be emptied")
+
+
+def test_expulsions_are_judged_together_and_can_be_cancelled(workshop):
+    cluster = filled(workshop.cluster(3))
+    db = cluster[0]
+    wait_rest(db)
+    db.call("balance", "off")
+    db.call("expel", ["i2", "i3"])
+    why(db, "expel i2", "paused")
+    db.call("expel", "i2", {"cancel": True})
+    db.call("balance", "on")
+    wait_rest(db)
+    assert holders(db) == [["i1"], ["i2"]] and db.sql("SELECT count(*) FROM t") == [[500]]
+    assert "has left" in refusal("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
+
+
+def test_masters_spread_over_machines_come_back_and_follow_their_tier(workshop):
+    cluster = filled(workshop.cluster(1, replication_factor=2, failure_domain={"host": "a"}))
+    db = cluster[0]
+    for host in "bab":
+        join(cluster, failure_domain={"host": host})
+
+    def hosts():
+        wait_rest(db)
+        return sorted(cluster.by_name(r["master"]).config["failure_domain"]["host"] for r in db.status()["replicasets"])
+
+    assert hosts() == ["a", "b"]
+    for instance in (cluster[1], cluster[3]):
+        instance.stop()
+        instance.start()
+        cluster.wait_whole()
+    assert hosts() == ["a", "b"]
+    db.sql("ALTER TIER default SET (masters = 'host=b')")
+    assert hosts() == ["b", "b"]
+    db.call("switchover", "default_1")
+    why(db, "master of default_1", "a switchover chose i1")
+
+
+def test_a_witness_votes_and_min_in_sync_asks_no_more_than_a_tier_has(workshop):
+    cluster = filled(workshop.cluster(2, replication_factor=2))
+    (witness,) = add_tier(cluster, "witness", 1, "bucket_count = 0")
+    wait_until(lambda: all(i["voter"] for i in witness.status()["instances"]), "three voters")
+    assert "no buckets" in refusal("CONFIG", witness.sql, "ALTER TABLE t SET TIER witness")
+    witness.call("set_setting", "min_in_sync", 3)
+    witness.sql("INSERT INTO t VALUES (0, '')")
+    witness.sql("ALTER TIER default SET (min_in_sync = 1)")
+    cluster.master_of("default_1").kill()
+    wait_until(lambda: witness.call("crud.replace", "t", [-1, ""]), "a write with one copy")
+    assert (witness.sql("SELECT count(*) FROM t"), stored(witness, "t")) == ([[502]], [])

@@ -1,0 +1,30 @@
+"""The commands of docs/placement.md, as they stand there."""
+
+import re
+
+from harness import ROOT
+from placing import join, wait_rest
+from test_role_cli import follow
+
+TABLE = "CREATE TABLE {} (country TEXT, id INT, body TEXT, PRIMARY KEY (country, id))"
+ROWS = "INSERT INTO {} SELECT c, n, repeat('x', 200) FROM generate_series(1, 5000) s(n), (VALUES ('DE'), ('US')) v(c)"
+
+
+def test_each_task_of_the_guide(workshop, tmp_path):
+    cluster = workshop.cluster(1).start()
+    db = cluster[0]
+    join(cluster), join(cluster)
+    for name in ("orders", "customers", "invoices"):
+        db.sql(TABLE.format(name))
+        db.sql(ROWS.format(name))
+    for block in re.findall(r"```console\n.*?```", (ROOT / "docs/placement.md").read_text(), re.DOTALL):
+        wait_rest(db)
+        follow(block, db, tmp_path)
+        if "CREATE TIER eu" in block:
+            for zone in "ab":
+                join(cluster, tier="eu", failure_domain={"region": "eu", "zone": zone})
+        if "CREATE TIER witness" in block:
+            join(cluster, tier="witness")
+    wait_rest(db)
+    assert [i["name"] for i in db.status()["instances"] if i["state"] == "Online"] == ["i1", "i2", "i6"]
+    assert db.sql("SELECT count(*) FROM orders JOIN customers USING (country, id)") == [[10_000]]

@@ -151,7 +151,7 @@ class Vshard:
 
 
 def measure(system, cluster, case):
-    """Seconds until the buckets have moved; CPU and latencies count until the old copies are deleted too."""
+    """Seconds until the buckets have moved; CPU and the longest waits count until the old copies are deleted too."""
     db = system(cluster, case)
     tenants = [next(n for n in range(99) if db.bucket_of(n) == bucket) for bucket in (2, 1) if case.buckets == 2]
     db.router.eval(FILL.replace("PUT_MANY", db.PUT_MANY), ROWS, case.row_bytes, *tenants[:1])
@@ -169,14 +169,14 @@ def measure(system, cluster, case):
         db.move()
         figures = {"s": time.monotonic() - began}
         wait_until(db.is_clean, "the old copies to be deleted", WAIT_S)
+        figures["s with deleting"] = time.monotonic() - began
         figures["CPU s"] = sum(instance.cpu_s() for instance in cluster) - cpu_s
         puts = json.loads(writer.communicate()[0])
-    before = [took * 1e3 for sent, took, *_ in puts if began - BEFORE_S < sent < began]
-    meanwhile = [(took * 1e3, tenant) for sent, took, tenant, _ in puts if sent >= began]
-    figures["p99 ms before"] = statistics.quantiles(before, n=100)[98]
-    figures["p99 ms meanwhile"] = statistics.quantiles([took for took, _ in meanwhile], n=100)[98]
+    for name, since, until in [("before", began - BEFORE_S, began), ("meanwhile", began, began + figures["s"])]:
+        times = [took * 1e3 for sent, took, *_ in puts if since <= sent < until]
+        figures[f"p99 ms {name}"] = statistics.quantiles(times, n=100)[98]
     for name, wanted in zip(["longest ms to it", "longest ms to others"], tenants, strict=False):
-        figures[name] = max(took for took, tenant in meanwhile if tenant == wanted)
+        figures[name] = max(took * 1e3 for sent, took, tenant, _ in puts if tenant == wanted and sent >= began)
     return figures, sum(not is_done for *_, is_done in puts) + abs(db.count() - ROWS - len(puts))
 
 

@@ -45,6 +45,14 @@ def wait_rest(db, timeout_s=90):
     wait_until(is_at_rest, "all work to end", timeout_s)
 
 
+def is_spread(db, replicasets=3):
+    """Whether so many replicasets have bytes within a tenth of one another, and no move is left."""
+    status = db.status()
+    sizes = [one["bytes"] or 0 for one in status["replicasets"] if one["buckets"]]
+    is_even = max(sizes) - min(sizes) <= max(sum(sizes) / len(sizes) / 10, 50_000)
+    return len(sizes) == replicasets and is_even and not status["work"]
+
+
 def join(cluster, **config):
     """Starts one more instance, and waits until the cluster knows it."""
     instance = cluster.add(**config).start()

@@ -6,6 +6,7 @@ import re
 import pytest
 import tarantool
 from harness import wait_until
+from placing import is_spread
 
 ROWS = 12_000
 TOTALS = "SELECT count(*), sum(v), max(s), count(DISTINCT v) FROM t"
@@ -229,7 +230,7 @@ def test_a_copy_holds_while_buckets_come_and_go(workshop):
         return cluster.is_whole()
 
     wait_until(is_whole, "the newcomer")
-    cluster.wait_balanced()
+    wait_until(lambda: is_spread(cluster[0]), "equal shares")
 
     for _ in range(40):
         assert cluster[0].sql(TOTALS) == expected

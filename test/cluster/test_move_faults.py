@@ -7,6 +7,7 @@ import ports
 import pytest
 import tarantool
 from harness import wait_until
+from placing import is_spread
 from relay import Relay
 from workers import Worker, retrying
 
@@ -83,10 +84,6 @@ def fill(instance, engine="memtx"):
         instance.call("crud.insert_many", "t", [[i, 0, TEXT] for i in range(first, first + 500)])
 
 
-def shares(instance):
-    return sorted(r["buckets"] for r in instance.status()["replicasets"])
-
-
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
 def test_slices_whose_answers_are_lost_are_sent_again(workshop, engine):
     seed = int(os.environ.get("PICODATA_TEST_SEED", random.randrange(1 << 32)))
@@ -103,7 +100,7 @@ def test_slices_whose_answers_are_lost_are_sent_again(workshop, engine):
         for relay in relays:
             relay.losing = True
         cluster.add().start()
-        wait_until(lambda: load.failed() or shares(cluster[0]) == [1000, 1000, 1000], "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_spread(cluster[0]), "equal shares", timeout_s=120)
         for relay in relays:
             relay.losing = False
         load.finish()
@@ -128,7 +125,7 @@ def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
                 lambda: load.failed() or late.eval("return box.space.t and box.space.t:count() or 0")[0] > 100,
                 "rows to arrive",
             )
-            if shares(cluster[0]) == [1000, 1000, 1000]:
+            if is_spread(cluster[0]):
                 break
             if fault == "kill":
                 late.kill()
@@ -139,6 +136,6 @@ def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()
             cluster.wait_whole()
-        wait_until(lambda: load.failed() or shares(cluster[0]) == [1000, 1000, 1000], "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_spread(cluster[0]), "equal shares", timeout_s=120)
         load.finish()
     load.check(cluster)

@@ -4,6 +4,7 @@ import time
 
 import pytest
 from harness import wait_until
+from placing import is_spread
 from workers import Worker, retrying
 
 KEYS = 2000
@@ -86,12 +87,7 @@ def test_large_statements_go_on_while_buckets_move_under_them(workshop, statemen
     worker.start()
     wait_until(lambda: worker.failure or worker.rounds > 2, "changes before the move")
     cluster.add().start()
-    shares = [1000, 1000, 1000]
-    wait_until(
-        lambda: worker.failure or sorted(r["buckets"] for r in first.status()["replicasets"]) == shares,
-        "equal shares",
-        timeout_s=90,
-    )
+    wait_until(lambda: worker.failure or is_spread(first), "equal shares", timeout_s=90)
     worker.finish()
     print(f"{worker.rounds} changes, the slowest took {slowest[0]:.2f} s")
     for instance in cluster:
@@ -134,11 +130,7 @@ def test_a_truncate_during_a_move_takes_what_came_before_it_and_nothing_else(wor
 
     wait_until(lambda: failed() or all(w.rounds > 2 for w in workers), "work before the move")
     cluster.add().start()
-    wait_until(
-        lambda: failed() or sorted(r["buckets"] for r in first.status()["replicasets"]) == [1000, 1000, 1000],
-        "equal shares",
-        timeout_s=90,
-    )
+    wait_until(lambda: failed() or is_spread(first), "equal shares", timeout_s=90)
     # The worker that empties waits for rows of the one that writes.
     for worker in reversed(workers):
         worker.finish()

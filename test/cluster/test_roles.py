@@ -228,11 +228,11 @@ def test_upgrades_under_load_fail_no_call(cluster, db):
 )
 def test_lua_that_never_yields_is_interrupted_and_costs_no_master(db, loop):
     deploy(db, "spin", f"function role.functions.f() {loop} end", options={"draft": True})
-    before = db.status()["replicasets"]
+    before = [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]]
     with ThreadPoolExecutor() as pool:
         for call in [pool.submit(Client(db).call, "call", "t", 1, "write", "spin.f") for _ in range(5)]:
             assert "lua_busy_max_ms" in refusal("LIMIT_EXCEEDED", call.result)
-    assert db.status()["replicasets"] == before
+    assert [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]] == before
 
 
 def test_fibers_end_with_their_role_though_they_swallow_errors(db):

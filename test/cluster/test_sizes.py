@@ -20,6 +20,8 @@ def pair(shared_workshop):
     cluster = shared_workshop.cluster(2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
     # Lua takes an argument of 150 MB apart in one go, which is long on a busy machine.
     cluster[0].call("set_setting", "offline_after_ms", 10_000)
+    # The keys have to stay where they are, however full that makes one master.
+    cluster[0].call("balance", "off")
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, x TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, ""] for i in range(400)], {"noreturn": True})
     there = cluster[1].eval("local r = {} for _, t in box.space.t:pairs() do r[#r + 1] = t[2] end return r")[0]

@@ -247,8 +247,8 @@ def test_rows_of_a_rule_go_nowhere_else_when_its_tier_is_down_or_full(workshop):
     assert outside.exit_code() != 0 and "is inside region=eu" in outside.log()
     db.sql(PLAIN)
     db.sql(f"ALTER TABLE t ADD RULE plus WHERE id > 0 IN TIER eu{WAIT}")
-    text = "INSERT INTO t SELECT n, repeat('x', 5000) FROM generate_series(1, 15000) AS s(n)"
-    assert 'rule "plus"' in refusal("STORAGE", db.sql, text)
+    text = "INSERT INTO t SELECT n + ?, repeat('x', 5000) FROM generate_series(1, 200) AS s(n)"
+    assert 'rule "plus"' in refusal("STORAGE", lambda: [db.sql(text, first) for first in range(0, 15_000, 200)])
     inside.kill()
     wait_until(lambda: db.state_of(inside) == "Offline", "the tier to be down")
     assert 'rule "plus"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [1, ""], {"timeout": 0.3})

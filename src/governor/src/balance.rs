@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// The share of `memtx_memory` up to which moves fill a replicaset.
 pub const FILL_PERCENT: u64 = 85;
+/// Tarantool rounds the size of a row up by as much as one in so many.
+const ROUNDING: u64 = 20;
 /// A move ends with the piece that brings it to this size.
 const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
@@ -44,7 +46,7 @@ impl<'a> Balance<'a> {
                 view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
             let room = state.topology.memory_of(name).map_or(u64::MAX, |bytes| bytes / 100 * FILL_PERCENT);
             let is_able = view.live_master(name).is_some() && is_measured && !state.is_relocating(&tier.name, name);
-            Holder { weight, room: room.saturating_sub(other_bytes), is_able }
+            Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING)), is_able }
         };
         let holders = balance.replicasets.iter().zip(balance.weights(&pieces)).zip(is_measured).map(holder).collect();
         balance.scales = Scales::new(holders, pieces);

@@ -3,7 +3,7 @@
 use crate::View;
 use crate::arrangement::{Arrangement, Group};
 use crate::balance::{Balance, FILL_PERCENT};
-use crate::rules::seating;
+use crate::rules::{expulsion, seating};
 use catalog::relocation::Phase;
 use catalog::{Instance, InstanceState, Relocation, Setting, Tier};
 use model::ReplicasetName;
@@ -48,7 +48,7 @@ pub struct Outlook {
 }
 
 /// Why something is done, or why it has to wait.
-type Why = Result<String, String>;
+pub(crate) type Why = Result<String, String>;
 
 fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
@@ -185,13 +185,15 @@ impl Outlook {
             |name: &&model::InstanceName| state.topology.instances.get(*name).is_some_and(Instance::stays);
         let is_covered =
             state.topology.replicasets.get(home).is_some_and(|of| of.in_sync.iter().any(|name| others_in_sync(&name)));
+        let handing_over = || Ok("others take over from it".into());
         let (bytes, why) = match state.placement.holds_rows(home) {
             true if state.topology.is_draining(home) => {
                 let bytes = balance.map_or(0, |balance| balance.bytes_at(home));
                 (bytes, obstacle.cloned().map_or_else(|| Ok(format!("the rows of {home} go to the others")), Err))
             }
             true if !is_covered => (0, Err(format!("nobody who stays in {home} is in sync"))),
-            _ => (0, Ok("others take over from it".into())),
+            true => (0, expulsion::succession(view, leaver).unwrap_or_else(handing_over)),
+            false => (0, handing_over()),
         };
         self.wish(format!("expel {}", leaver.name), bytes, why);
     }
@@ -323,9 +325,8 @@ fn fullest(scales: &Scales) -> Option<(usize, f64)> {
 
 fn cause(balance: &Balance<'_>) -> String {
     let (scales, name) = (&balance.scales, |at: usize| &balance.replicasets[at].name);
-    let emptied = balance
-        .parties()
-        .find(|at| scales.holders[*at].weight == 0.0)
+    let emptied = (0..scales.holders.len())
+        .find(|at| scales.holders[*at].weight == 0.0 && balance.map.count_of(name(*at)) > 0)
         .map(|at| format!("{} is to be emptied", name(at)));
     let new = scales.takers().find(|at| scales.bytes[*at] == 0).map(|at| format!("{} has no share yet", name(at)));
     let fuller = fullest(scales)
@@ -340,9 +341,10 @@ fn lump(balance: &Balance<'_>) -> Option<String> {
     let (at, by) =
         fullest(scales).filter(|_| scales.spread() > BEGIN && scales.spread() * scales.mean() > f64::from(1 << 20))?;
     let largest = scales.pieces.iter().filter(|piece| piece.owner == at).max_by_key(|piece| piece.bytes)?;
+    let is_lump = largest.bytes * 2 > scales.bytes[at];
     let why = match scales
         .takers()
-        .find(|other| *other != at && scales.memory[*other] + largest.memory > scales.holders[*other].room)
+        .find(|other| *other != at && !is_lump && scales.memory[*other] + largest.memory > scales.holders[*other].room)
     {
         Some(full) => format!("{} has no room below {FILL_PERCENT}% of its memory", balance.replicasets[full].name),
         None => format!("{} alone has {} MiB", named(largest.buckets), largest.bytes.div_ceil(1 << 20)),

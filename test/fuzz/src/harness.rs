@@ -89,12 +89,23 @@ mod live {
 
     /// Panics of dependencies count when they are not caught, ours always: libFuzzer's hook ends the process.
     fn forgive_dependencies() {
+        // The first backtrace loads the symbols for good, which would look like a leak later.
+        is_in_engine();
         let end = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            if panic.location().is_none_or(|place| !place.file().contains("/registry/")) {
+            if panic.location().is_none_or(|place| !place.file().contains("/registry/")) && !is_in_engine() {
                 end(panic);
             }
         }));
+    }
+
+    /// Whether the query engine has called the function of the standard library that panics.
+    fn is_in_engine() -> bool {
+        let trace = std::backtrace::Backtrace::force_capture().to_string();
+        let frames = trace.lines().filter_map(|line| Some(line.split_once(": ")?.1.trim_start_matches('<')));
+        let mut callers = frames.skip_while(|name| !name.starts_with("core::panicking"));
+        let caller = callers.find(|name| !["core::", "alloc::", "std::"].iter().any(|root| name.starts_with(root)));
+        caller.is_some_and(|name| name.starts_with("arrow") || name.starts_with("datafusion"))
     }
 
     /// Finds the target that the environment names. With `FUZZ_SEEDS`, writes its seeds and words into that folder and

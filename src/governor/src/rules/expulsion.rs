@@ -4,6 +4,7 @@
 
 use super::{propose, propose_for};
 use crate::arrangement::Arrangement;
+use crate::outlook::Why;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Op, Part};
 
@@ -21,7 +22,7 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
     if view.raft.voters.contains(&instance.raft_id)
         || view.raft.is_joint
-        || needed && (alone || is_copy || awaits_successor(view, instance))
+        || needed && (alone || is_copy || succession(view, instance).is_some())
     {
         return None;
     }
@@ -41,17 +42,28 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     Some(propose(view, op, Part::Instance(name)))
 }
 
-/// A member in sync stays until a spare that can take its place has its rows.
-fn awaits_successor(view: &View<'_>, leaver: &Instance) -> bool {
-    let Some(tier) = view.state.topology.tiers.get(&leaver.tier) else { return false };
+/// Why a member in sync stays for now: until a spare has its rows. Without a spare it goes, unless writes need it or its
+/// tier says where copies are to be.
+pub(crate) fn succession(view: &View<'_>, leaver: &Instance) -> Option<Why> {
+    let tier = view.state.topology.tiers.get(&leaver.tier)?;
     let arrangement = Arrangement::of(view, tier);
-    arrangement.groups.iter().filter(|group| group.is_in_sync(leaver)).any(|group| {
-        let is_coming = |member: &&Instance| {
-            !group.is_in_sync(member)
-                && !view.is_full(member)
-                && (member.state != InstanceState::Offline || member.transfer.is_some())
-        };
-        group.crew.iter().any(is_coming)
-            || group.crew.len() < arrangement.factor && arrangement.recruit(group).is_some()
-    })
+    let group = arrangement.groups.iter().find(|group| group.is_in_sync(leaver))?;
+    let is_coming = |member: &&Instance| {
+        !group.is_in_sync(member)
+            && !view.is_full(member)
+            && (member.state != InstanceState::Offline || member.transfer.is_some())
+    };
+    let is_short = group.crew.len() < arrangement.factor;
+    let spare = || arrangement.recruit(group).filter(|_| is_short).map(|transfer| transfer.instance);
+    if let Some(successor) = group.crew.iter().copied().find(is_coming).or_else(spare) {
+        return Some(Ok(format!("{} copies its rows first", successor.name)));
+    }
+    let place = tier.policy.apart.iter().find_map(|domain| leaver.failure_domain.get_key_value(domain));
+    match place.filter(|_| is_short) {
+        Some((domain, value)) => {
+            Some(Err(format!("tier \"{}\" has nobody else in {domain}={value}; start an instance there", tier.name)))
+        }
+        None => (group.crew.len() < view.state.min_in_sync(group.replicaset))
+            .then(|| Err(format!("{} would fall below min_in_sync; start another instance", leaver.replicaset))),
+    }
 }

@@ -3,7 +3,7 @@
 
 mod balancing;
 mod distribution;
-mod expulsion;
+pub(crate) mod expulsion;
 mod format;
 mod in_sync;
 mod liveness;

@@ -330,10 +330,17 @@ end
 --- The triggers that tell of each change of a table's rows, by the number of its space.
 local row_triggers = {}
 
+--- Lua's collector does not know how large a tuple is, and would keep replaced rows until memory is full.
+local function let_go(tuple)
+    if tuple ~= nil then ffi.C.box_tuple_unref(ffi.gc(tuple, nil)) end
+end
+
 function setup.watch_rows(space_id)
     local row_changed = require('picodata.core').row_changed
     local trigger = function(old, new)
         row_changed(space_id, old, new)
+        let_go(old)
+        let_go(new)
     end
     box.space[space_id]:on_replace(trigger)
     row_triggers[space_id] = trigger

@@ -243,7 +243,9 @@ impl Meter {
         let readings: Vec<Reading> =
             figures.tally.readings().into_iter().map(|(cell, size, _)| (cell, size, None)).collect();
         if readings != figures.kept && readings.iter().map(|(_, size, _)| size.total()).sum::<u64>() >= KEPT_BYTES_MIN {
-            folder::keep_note(&restart::data_folder()?, FILE_NAME, &compact(&readings)?)?;
+            let (path, bytes) = (restart::data_folder()?, compact(&readings)?);
+            // A busy disk must not hold up the tx thread, and a file that is lost only costs measuring.
+            crate::bridge::threads::handle()?.spawn_blocking(move || folder::keep_note(&path, FILE_NAME, &bytes));
             figures.kept = readings;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Going through the rows of some buckets in slices, between which others run; and deleting rows that way.
 
-use crate::host::{IteratorKind, Space, Transaction, fiber};
+use crate::host::{IteratorKind, Space, Transaction, clock, fiber};
 use crate::replication::acks;
 use crate::storage;
 use crud::row::bucket_of_stored;
@@ -16,6 +16,9 @@ use std::sync::Arc;
 const READ_ROWS: usize = 1_024;
 pub const WRITE_ROWS: usize = 128;
 pub const SLICE_BYTES: usize = 128 << 10;
+
+/// Deleting rests as long as it has worked, within a bound: a slow network is rest enough.
+const DELETE_REST_S_MAX: f64 = 0.002;
 
 pub const ALL_BUCKETS: BucketRange = BucketRange { first: 1, last: BucketId::MAX };
 
@@ -78,7 +81,10 @@ impl Sweep {
         let has_more = self
             .next(layout, |tuple| if goes(tuple) { key_of(layout, tuple).map(|key| keys.push(key)) } else { Ok(()) })?;
         for keys in keys.chunks(WRITE_ROWS) {
+            let began_ns = clock::precise_ns();
             write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
+            // No client waits for this, so it leaves the processors to those that do.
+            fiber::sleep(((clock::precise_ns() - began_ns) as f64 / 1e9).min(DELETE_REST_S_MAX));
         }
         Ok(has_more)
     }

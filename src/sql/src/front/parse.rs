@@ -138,12 +138,7 @@ pub(super) fn parse_tokens(
     order_options(&mut tokens);
     place_arguments(&mut tokens);
     take_exclude(text, &mut tokens)?;
-    // The parser takes `a. 1` for a field, and writes it so that it can not be read again.
-    if let Some(pair) =
-        tokens.windows(2).find(|pair| matches!((&pair[0].token, &pair[1].token), (Token::Period, Token::Number(..))))
-    {
-        return Err(syntax("expected a name behind the period", text, Position::of(pair[1].span.start)));
-    }
+    check_periods(text, &tokens)?;
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
     let mut source = Source { text, parser, replaces, overriding, is_stored };
@@ -159,6 +154,17 @@ pub(super) fn parse_tokens(
     }
     source.end()?;
     Ok(statement)
+}
+
+/// The parser takes `a. 1` and `1 .a` for fields, and writes them so that they are read otherwise.
+fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
+    let is_wrong = |pair: &&[TokenWithSpan]| match (&pair[0].token, &pair[1].token) {
+        (Token::Period, next) => matches!(next, Token::Number(..) | Token::Minus | Token::Plus | Token::Placeholder(_)),
+        (previous, next) => matches!((previous, next), (Token::Number(..), Token::Period)),
+    };
+    let refuse =
+        |pair: &[TokenWithSpan]| syntax("a period stands between names", text, Position::of(pair[1].span.start));
+    tokens.windows(2).find(is_wrong).map(refuse).map_or(Ok(()), Err)
 }
 
 /// The query of a view, whose names were resolved when the view was made.

@@ -13,8 +13,12 @@ const SLICE_ROWS: usize = 4096;
 
 /// Compares two values of one column; NULL comes first, as in Tarantool's indexes.
 pub fn compare(a: &Value, b: &Value) -> Ordering {
+    order(a, b).unwrap_or_else(|| panic!("values of different types in one column: {a} and {b}"))
+}
+
+fn order(a: &Value, b: &Value) -> Option<Ordering> {
     use Value::*;
-    match (a, b) {
+    Some(match (a, b) {
         (Null, Null) => Ordering::Equal,
         (Null, _) => Ordering::Less,
         (_, Null) => Ordering::Greater,
@@ -32,8 +36,8 @@ pub fn compare(a: &Value, b: &Value) -> Ordering {
         (Date(a), Date(b)) | (Time(a), Time(b)) | (Timestamp(a), Timestamp(b)) | (TimestampTz(a), TimestampTz(b)) => {
             a.cmp(b)
         }
-        _ => panic!("values of different types in one column: {a} and {b}"),
-    }
+        _ => return None,
+    })
 }
 
 fn compare_keys(a: &[Value], b: &[Value]) -> Ordering {
@@ -175,8 +179,9 @@ fn slice(hits: &[(Vec<Value>, &Stored)]) -> TupleBatch {
 
 fn within(key: &[Value], lower: Option<&Bound>, upper: Option<&Bound>) -> bool {
     let holds = |bound: &Bound, wanted: Ordering| {
-        let order = compare_keys(key, &bound.values);
-        order == wanted || (bound.inclusive && order.is_eq())
+        // A bound comes from another instance, and may be of any type.
+        let mut orders = key.iter().zip(&bound.values).map(|(a, b)| order(a, b));
+        orders.find(|order| *order != Some(Ordering::Equal)).map_or(bound.inclusive, |order| order == Some(wanted))
     };
     lower.is_none_or(|bound| holds(bound, Ordering::Greater)) && upper.is_none_or(|bound| holds(bound, Ordering::Less))
 }

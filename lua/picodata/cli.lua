@@ -302,7 +302,7 @@ function COMMANDS.recover(words)
     io.stdout:write(('Type %q to go on: '):format(plan.confirm))
     if io.stdin:read('*l') ~= plan.confirm then return fail('nothing was done') end
     connection:call('picodata.recover', {{lost = lost, confirm = plan.confirm}})
-    print('the instance begins again, and the others follow it')
+    print('they are given up; if the majority was lost, the instance begins again, and the others follow it')
     return 0
 end
 

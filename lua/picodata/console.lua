@@ -74,7 +74,8 @@ function console.format(answer)
         cells[r] = {}
         for i in ipairs(metadata) do
             local value = rows[r][i]
-            local text = #metadata > 1 and utf8_cut(show(value), CELL_CHARS_MAX) or show(value)
+            local is_cut = #metadata > 1 and not metadata[i].is_whole
+            local text = is_cut and utf8_cut(show(value), CELL_CHARS_MAX) or show(value)
             cells[r][i] = text
             widths[i] = math.max(widths[i], utf8_length(text))
             if value ~= nil and not is_number(value) then right[i] = false end
@@ -120,7 +121,7 @@ end
 
 function console.print_rows(rows, columns)
     local metadata = {}
-    for i, name in ipairs(columns) do metadata[i] = {name = name} end
+    for i, name in ipairs(columns) do metadata[i] = {name = name, is_whole = name == 'why'} end
     print(console.format({metadata = metadata, rows = rows}))
 end
 

@@ -7,7 +7,7 @@ import time
 import postgres
 import pytest
 from harness import wait_until
-from placing import MIB, PLAIN, Loop, add_tier, fill, held_bytes, start_with_tier, stored, wait_rest, why, work
+from placing import MIB, PLAIN, Loop, add_tier, fill, held_bytes, join, start_with_tier, stored, wait_rest, why, work
 from programs import Client, deploy, ended, refusal, run, submit, user
 
 COUNTRIES = ["AT", "DE", "FR", "US"]
@@ -261,3 +261,30 @@ def test_rows_of_a_rule_go_nowhere_else_when_its_tier_is_down_or_full(workshop):
     assert db.call("sql", f"DROP TIER eu{WAIT}")["warnings"] == ["instance i2 is expelled with its tier"]
     inside.exit_code()
     assert db.sql("SELECT name FROM _pico_tier") == [["default"]]
+
+
+def test_a_cluster_goes_on_without_whole_tiers_that_had_the_majority(workshop):
+    cluster = workshop.cluster(1).start()
+    db, lost = cluster[0], add_tier(cluster, "eu", 2) + add_tier(cluster, "idle", 2)
+    db.sql(PLAIN)
+    fill(db, 100, 100)
+    db.sql(f"ALTER TABLE t ADD RULE high WHERE id > 50 IN TIER eu{WAIT}")
+    db.call("balance", "off")
+    db.sql("ALTER TABLE t DROP RULE high")
+    assert 5000 < db.call("plan")["bytes"] < 6000
+    wait_until(lambda: all(i["voter"] for i in db.status()["instances"]), "five voters")
+    for instance in lost:
+        instance.kill()
+    wait_until(lambda: not db.status()["leader"], "the majority to be missed")
+    names = {"lost": [instance.name for instance in lost]}
+    plan = db.call("recover", names)
+    assert "DROP RULE high is cancelled" in plan["summary"]
+    db.call("recover", {**names, "confirm": plan["confirm"]})
+    why(db, "balance eu", "start an instance in its tier")
+    wait_until(lambda: db.call("sql", "ALTER TABLE t ADD IF NOT EXISTS v INT"), "the move to be over")
+    db.sql("DROP TIER idle")
+    assert 'rule "high"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [51, ""], {"timeout": 0.3})
+    new = join(cluster, tier="eu")
+    wait_rest(db)
+    db.sql("INSERT INTO t VALUES (51, '', 1)")
+    assert (db.sql("SELECT count(*) FROM t"), stored(new, "t")) == ([[51]], [[51, "", 1]])

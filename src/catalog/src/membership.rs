@@ -446,7 +446,12 @@ impl Topology {
         Ok((name, replicaset))
     }
 
-    fn found_replicaset(&mut self, cluster: &Cluster, tier: &TierName, version: u64) -> Result<ReplicasetName> {
+    pub(crate) fn found_replicaset(
+        &mut self,
+        cluster: &Cluster,
+        tier: &TierName,
+        version: u64,
+    ) -> Result<ReplicasetName> {
         let Some(record) = self.tiers.get_mut(tier) else {
             return Err(Error::internal(format!("tier \"{tier}\" went missing")));
         };

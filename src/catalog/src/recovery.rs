@@ -3,7 +3,7 @@
 
 use crate::apply::{Change, Changes};
 use crate::state::State;
-use crate::topology::InstanceState;
+use crate::topology::{Instance, InstanceState};
 use model::{Code, Error, InstanceName, ReplicasetName, Result, TierName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub struct Losses {
 impl State {
     /// What would be lost without these instances.
     ///
-    /// Errors: `NoSuchInstance`; `Argument` when no instance would be left, of the cluster or of a tier with buckets.
+    /// Errors: `NoSuchInstance`; `Argument` when no instance would be left.
     pub fn losses(&self, lost: &BTreeSet<InstanceName>) -> Result<Losses> {
         for name in lost {
             if self.topology.instance(name)?.state == InstanceState::Expelled {
@@ -28,12 +28,13 @@ impl State {
             }
         }
         let mut losses = Losses::default();
-        for replicaset in self.topology.replicasets.values() {
+        let manned = || self.topology.replicasets.values().filter(|of| !self.topology.is_vacant(&of.name));
+        for replicaset in manned() {
             let name = &replicaset.name;
             if self.survivors(name, lost).next().is_none() {
                 let buckets = self.placement.map(&replicaset.tier).map_or(0, |map| map.count_of(name));
                 losses.gone.insert(name.clone(), buckets);
-                if buckets > 0 && self.heir(&replicaset.tier, lost).is_none() {
+                if buckets > 0 && !self.has_tiers() && self.heir(&replicaset.tier, lost).is_none() {
                     let tier = &replicaset.tier;
                     return Err(Error::new(Code::Argument, format!("nobody of tier \"{tier}\" would be left")));
                 }
@@ -42,7 +43,7 @@ impl State {
                 losses.behind.insert(name.clone());
             }
         }
-        if losses.gone.len() == self.topology.replicasets.len() {
+        if losses.gone.len() == manned().count() {
             return Err(Error::new(Code::Argument, "no instance would be left"));
         }
         Ok(losses)
@@ -104,15 +105,21 @@ impl State {
     /// The replicaset that is given the buckets of those that are gone: the one that owns fewest.
     fn heir(&self, tier: &TierName, lost: &BTreeSet<InstanceName>) -> Option<ReplicasetName> {
         let map = self.placement.map(tier)?;
-        let alive =
-            self.topology.replicasets_of(tier).filter(|other| self.survivors(&other.name, lost).next().is_some());
+        let is_left = |member: &Instance| !lost.contains(&member.name) && member.transfer.is_none();
+        let alive = self.topology.replicasets_of(tier).filter(|other| self.topology.members(&other.name).any(is_left));
         let heir = alive.min_by_key(|other| (map.count_of(&other.name), other.name.clone()))?;
         Some(heir.name.clone())
     }
 
     fn give_buckets_away(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
         let tier = self.topology.replicaset(gone)?.tier.clone();
-        let Some(heir) = self.heir(&tier, lost) else { return Ok(vec![]) };
+        // In a tier that is lost as a whole, a replicaset without members keeps the buckets for the next newcomer.
+        let vacant = self.topology.replicasets_of(&tier).find(|other| self.topology.is_vacant(&other.name));
+        let heir = match (self.heir(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
+            (Some(heir), _) => heir,
+            (None, Some(cluster)) => self.topology.make_mut().found_replicaset(cluster, &tier, version)?,
+            (None, None) => return Ok(vec![]),
+        };
         let placement = self.placement.make_mut();
         let Some(entry) = placement.maps.get_mut(&tier) else { return Ok(vec![]) };
         let owned: Vec<_> = entry.map.owned_by(gone).map(|range| range.buckets).collect();

@@ -12,7 +12,7 @@
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
 use model::error::missing;
-use model::table::{TASK_ROWS, check_name};
+use model::table::{ROW_ID, TASK_ROWS, check_name};
 use model::{
     Code, Distribution, Error, ReplicasetName, Result, Rule, Table, TierName, Tiering, TieringChange, ValueSet,
 };
@@ -123,7 +123,7 @@ impl State {
             self.owners_in(if relocation.phase == Phase::Cancelled { &relocation.to } else { &relocation.from });
         awaited.retain(|name| match relocation.done.get(*name) {
             Some(tenure) => relocation.is_undecided() && self.topology.tenure(name).as_ref() != Some(tenure),
-            None => true,
+            None => relocation.is_undecided() || !self.topology.is_vacant(name),
         });
         awaited
     }
@@ -331,7 +331,9 @@ impl State {
             };
             let is_parted = |other: &&Table| {
                 let stays_with_it = || self.tiering(other).is_ok_and(|its| its.is_like(next));
-                !tables.contains(&other.name)
+                !has_hidden_key(table)
+                    && !has_hidden_key(other)
+                    && !tables.contains(&other.name)
                     && other.is_tiered_like(table)
                     && other.is_keyed_like(table)
                     && !stays_with_it()
@@ -356,6 +358,10 @@ impl State {
     }
 }
 
+fn has_hidden_key(table: &Table) -> bool {
+    matches!(table.sharding_key(), Some([at]) if table.columns[*at].name == ROW_ID)
+}
+
 fn switch(table: &mut Table, version: u64) {
     let location = &mut table.location;
     std::mem::swap(&mut location.present, &mut location.shadow);
@@ -370,7 +376,10 @@ fn rule_part(table: &Table, tiering: &Tiering, column: usize) -> Result<usize> {
     let (key, name) = (table.sharding_key().unwrap_or_default(), |at: &usize| table.columns[*at].name.as_str());
     let Some(part) = key.iter().position(|at| *at == column) else {
         let message = format!("column \"{}\" is not in the sharding key of table \"{}\"", name(&column), table.name);
-        let hint = format!("a rule names one of: {}", key.iter().map(name).collect::<Vec<_>>().join(", "));
+        let hint = match has_hidden_key(table) {
+            true => "the table has no key to place rows by: create it with DISTRIBUTED BY, or use SET TIER".into(),
+            false => format!("a rule names one of: {}", key.iter().map(name).collect::<Vec<_>>().join(", ")),
+        };
         return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
     };
     match tiering.rules.first().filter(|_| tiering.part != part) {

@@ -15,6 +15,9 @@ impl State {
             let crew: Vec<&Instance> = self.topology.crew(name).filter(|member| member.name != newcomer.name).collect();
             let clash: i64 =
                 crew.iter().map(|other| tier.policy.clash(&other.failure_domain, &newcomer.failure_domain)).sum();
+            if self.topology.is_vacant(name) {
+                return Some((false, 0, Reverse(0), 0, name.clone()));
+            }
             if crew.len() >= tier.replication_factor as usize || self.topology.is_draining(name) {
                 return None;
             }
@@ -96,7 +99,7 @@ impl State {
     /// Takes an instance that is no member any more out of a replicaset's record, which goes with the last one.
     pub(crate) fn vacate(&mut self, replicaset: &ReplicasetName, name: &InstanceName, version: u64) -> Vec<Change> {
         let topology = self.topology.make_mut();
-        if topology.members(replicaset).next().is_none() {
+        if topology.is_vacant(replicaset) {
             topology.replicasets.remove(replicaset);
             return self.placement.make_mut().forget(replicaset);
         }

@@ -100,7 +100,9 @@ impl State {
         for (name, replicaset) in &topology.replicasets {
             ensure(topology.tiers.contains_key(&replicaset.tier), &|| format!("\"{name}\" is of no tier"))?;
             let members: Vec<_> = topology.members(name).map(|member| &member.name).collect();
-            ensure(!members.is_empty(), &|| format!("\"{name}\" has no members"))?;
+            ensure(!members.is_empty() || self.has_tiers() && replicaset.master_term == 0, &|| {
+                format!("\"{name}\" has no members")
+            })?;
             ensure(replicaset.in_sync.iter().all(|i| members.contains(&i)), &|| {
                 format!("\"{name}\" counts a stranger in sync")
             })?;

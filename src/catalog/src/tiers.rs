@@ -228,6 +228,10 @@ impl State {
         let topology = self.topology.make_mut();
         let instances = || topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
         topology.tiers.retain(|name, tier| !tier.is_dropped || instances().any(|instance| instance.tier == *name));
+        topology.replicasets.retain(|_, replicaset| topology.tiers.contains_key(&replicaset.tier));
+        let placement = self.placement.make_mut();
+        placement.maps.retain(|tier, _| topology.tiers.contains_key(tier));
+        placement.balancing.retain(|tier, _| topology.tiers.contains_key(tier));
     }
 
     /// The users' tables that have rows in a tier, or copies of rows.

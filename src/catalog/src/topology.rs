@@ -345,6 +345,11 @@ impl Topology {
         self.replicasets.values().filter(move |replicaset| replicaset.tier == *tier)
     }
 
+    /// Whether the replicaset has no member: its whole tier was lost.
+    pub fn is_vacant(&self, replicaset: &ReplicasetName) -> bool {
+        self.members(replicaset).next().is_none()
+    }
+
     /// Whether every member of the replicaset is leaving, so that it must hand its buckets to others.
     pub fn is_draining(&self, replicaset: &ReplicasetName) -> bool {
         !self.members(replicaset).any(Instance::stays)

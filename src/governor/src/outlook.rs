@@ -288,6 +288,9 @@ fn pause(view: &View<'_>) -> Option<String> {
 
 fn trouble<'a>(view: &View<'_>, replicasets: impl IntoIterator<Item = &'a ReplicasetName>) -> Option<String> {
     replicasets.into_iter().find_map(|name| match view.live_master(name) {
+        None if view.state.topology.is_vacant(name) => {
+            Some(format!("{name} has no member; start an instance in its tier"))
+        }
         None => Some(format!("{name} has no master")),
         Some(_) => Some(format!("{name}: {}", view.survey.masters.get(name)?.trouble.as_ref()?)),
     })

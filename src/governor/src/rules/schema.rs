@@ -37,7 +37,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 /// Spares and witnesses without a master hold no change up: they have no rows to check, and conform when they are back.
 fn is_excused(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
-    view.state.has_tiers() && view.live_master(replicaset).is_none() && !view.state.placement.owns_any(replicaset)
+    let has_no_rows = || !view.state.placement.owns_any(replicaset) || view.state.topology.is_vacant(replicaset);
+    view.state.has_tiers() && view.live_master(replicaset).is_none() && has_no_rows()
 }
 
 /// Why a master refused; the first by name.

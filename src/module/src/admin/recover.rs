@@ -243,6 +243,10 @@ impl Plan {
         for (replicaset, buckets) in &self.losses.gone {
             let _ = write!(text, "\nReplicaset {replicaset} is gone, with all rows of its {buckets} buckets.");
         }
+        let relocation = crate::node::get().ok().and_then(|node| node.state().placement.relocation.clone());
+        if let Some(relocation) = relocation.filter(catalog::Relocation::is_undecided) {
+            let _ = write!(text, "\n{} is cancelled: run it again afterwards.", relocation.statement);
+        }
         if self.losses == Losses::default() {
             text.push_str("\nEvery replicaset has a member that holds all acknowledged writes: no row is lost.");
         }

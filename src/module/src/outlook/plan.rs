@@ -4,11 +4,11 @@ use crate::host::Deadline;
 use crate::host::side_by_side::{self, Task};
 use crate::moving::relocation::estimate;
 use crate::node::Node;
-use catalog::{Op, Setting, State};
-use governor::outlook::Shipment;
-use model::{Code, Error, ReplicasetName, Result};
+use catalog::{Op, Relocation, Setting, State};
+use governor::outlook::{Shipment, Work};
+use model::{Code, Error, ReplicasetName, Result, TierName};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
 
 /// The speed that is supposed until the leader has seen moves.
@@ -44,8 +44,10 @@ impl Plan {
         let (mut outlook, measured) = super::ask(node, op, deadline)?;
         let state = node.state();
         let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
-        if state.placement.relocation.is_none() {
-            outlook.moves.extend(leavers(node, &after, deadline)?);
+        match after.placement.relocation.as_ref().filter(|relocation| relocation.is_undecided()) {
+            Some(_) if state.placement.relocation.is_none() => outlook.moves.extend(leavers(node, &after, deadline)?),
+            Some(relocation) => outlook.moves.push(rest_of(node, &after, relocation, &outlook.work, deadline)),
+            None => {}
         }
         let bound = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|bound| *bound > 0);
         let speed = measured.unwrap_or(BYTES_PER_S).min(bound.unwrap_or(u64::MAX));
@@ -78,6 +80,19 @@ impl Plan {
         let lines = outlook.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();
         Ok(Plan { moves: outlook.moves, bytes, seconds, reasons, lines, overflow })
     }
+}
+
+/// What is left of a relocation under way, which is the first piece of work. Rows are counted only while its sources
+/// have sent nothing to tell by, and answer.
+fn rest_of(node: &'static Node, state: &State, relocation: &Relocation, work: &[Work], deadline: Deadline) -> Shipment {
+    let named = |tiers: &BTreeSet<TierName>| {
+        format!("tier {}", tiers.iter().map(TierName::as_str).collect::<Vec<_>>().join(", "))
+    };
+    let bytes = match work.first().filter(|work| work.bytes_total > 0) {
+        Some(work) => work.bytes_total.saturating_sub(work.bytes_done),
+        None => leavers(node, state, deadline).into_iter().flatten().map(|shipment| shipment.bytes).sum(),
+    };
+    Shipment { from: named(&relocation.from), to: named(&relocation.to), buckets: None, bytes }
 }
 
 /// What the relocation in this catalog would send.

@@ -8,8 +8,8 @@ use crate::syntax::{PUBLIC, fold};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
-    AccessExpr, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor,
-    TableAlias, TableFactor, With,
+    AccessExpr, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
+    SelectFlavor, TableAlias, TableFactor, With,
 };
 
 /// Calls of functions that SQL does not list get the schema's name, unless the text is `stored`: the engine wrote its
@@ -133,6 +133,11 @@ impl walk::Change for Clauses {
                     "a call behind a dot",
                 )
             }
+            // The parser takes any words and texts there, and writes them without their quotes.
+            Expr::Cast { data_type: DataType::Custom(name, modifiers), .. } => refuse(
+                modifiers.iter().any(|modifier| modifier.parse::<u64>().is_err()),
+                &format!("the type {name}(...)"),
+            ),
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
                 // What is none of SQL's functions may be one of the users'.
                 [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {

@@ -33,8 +33,13 @@ const KIND_BATCH: u8 = 1;
 const KIND_END: u8 = 2;
 const KIND_ERROR: u8 = 3;
 const PROTOCOL: u64 = 2;
-/// Rows without bytes that a request may claim to have sent along.
-const HOLLOW_ROWS_MAX: usize = 1 << 30;
+/// Rows without bytes that a request may claim to have sent along: they are one batch, and nothing interrupts the work on one.
+const HOLLOW_ROWS_MAX: usize = 1 << 18;
+
+/// Whether these are more rows without bytes than `unship` takes.
+pub fn is_too_hollow(schema: &SchemaRef, rows: usize) -> bool {
+    rows > HOLLOW_ROWS_MAX && is_hollow(schema)
+}
 
 /// A fragment as a storage receives it.
 #[derive(Clone, Debug, Default, PartialEq)]

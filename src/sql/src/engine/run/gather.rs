@@ -9,7 +9,7 @@ use crate::cluster::BucketRange;
 use crate::engine::errors::wrap;
 use crate::engine::limits::bounds::text_bytes;
 use crate::engine::run::fragment::{fragment_here, plan_bytes};
-use crate::engine::run::frames::{Frame, FrameDecoder, Request, Summary, ship, unship};
+use crate::engine::run::frames::{Frame, FrameDecoder, Request, Summary, is_too_hollow, ship, unship};
 use crate::engine::run::site::{Site, at_site};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -264,10 +264,11 @@ struct Shipped {
 async fn collect_small(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<Shipped> {
     let schema = plan.schema();
     let mut stream = execute_stream(plan, context.clone())?;
-    let (mut batches, mut bytes) = (Vec::new(), 0);
+    let (mut batches, mut bytes, mut rows) = (Vec::new(), 0, 0);
     while let Some(batch) = stream.try_next().await? {
         bytes += batch.get_array_memory_size().max(text_bytes(&batch));
-        if bytes > SHIPPED_BYTES_MAX {
+        rows += batch.num_rows();
+        if bytes > SHIPPED_BYTES_MAX || is_too_hollow(&schema, rows) {
             Site::of(context)?.shipping_failed.store(true, std::sync::atomic::Ordering::Relaxed);
             return Err(wrap(Error::new(Code::LimitExceeded, "too many rows to send along with a fragment")));
         }

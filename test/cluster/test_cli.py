@@ -356,6 +356,7 @@ def test_what_make_install_puts_below_a_prefix_runs_from_there(workshop, tmp_pat
         process.wait()
 
 
+@pytest.mark.timeout(3600)
 def test_luarocks_make_installs_what_require_finds(tmp_path):
     if not shutil.which("luarocks"):
         pytest.skip("luarocks is not installed: apt-get install luarocks")

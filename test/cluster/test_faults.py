@@ -20,6 +20,9 @@ def cluster(workshop):
 
 
 def test_a_schema_change_that_can_not_be_everywhere_is_undone_everywhere(cluster):
+    # Of three voters, two may be in the replicaset that stops.
+    cluster[0].call("set_setting", "voters_max", 1)
+    wait_until(lambda: sum(i["voter"] for i in cluster.leader().status()["instances"]) == 1, "one voter")
     _, *members, alive = cluster.pick()
     for member in members:
         member.pause()

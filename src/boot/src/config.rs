@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn every_documented_key_is_read() {
-        let mut pairs = vec![
+        let pairs = [
             ("name", text("i1")),
             ("cluster", text("c")),
             ("data_dir", text("d")),
@@ -400,14 +400,15 @@ mod tests {
             ("audit", text("a")),
             ("sql_threads", Value::Integer(3)),
             ("join_timeout", Value::Integer(5)),
+            ("labels", Value::Array(vec![])),
+            ("failure_domain", Value::Array(vec![])),
+            ("replaces", text("i0")),
         ];
-        pairs.push(("labels", Value::Array(vec![])));
-        pairs.push(("failure_domain", Value::Array(vec![])));
         assert_eq!(pairs.len(), KEYS.len());
         let config = Config::read(&options(&pairs), 2).unwrap();
         assert_eq!(config.peers.len(), 2);
         assert_eq!(config.wal_mode, WalMode::Fsync);
-        assert_eq!(config.bucket_count, 100);
+        assert_eq!((config.bucket_count, config.replaces.as_deref()), (100, Some("i0")));
     }
 
     #[test]

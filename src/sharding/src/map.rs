@@ -283,11 +283,21 @@ mod tests {
     }
 
     #[test]
+    fn a_later_tier_has_none_of_the_buckets_before_its_own() {
+        let only = OwnedRange { buckets: BucketRange::new(2, 3), replicaset: name(1), epoch: 1 };
+        let map = BucketMap::from_ranges(vec![only]).unwrap();
+        assert_eq!([1, 2, 3, 4].map(|bucket| map.lookup(bucket).is_some()), [false, true, true, false]);
+        assert_eq!(map.bucket_count(), 2);
+    }
+
+    #[test]
     fn broken_ranges_are_refused() {
         let range = |first, last| OwnedRange { buckets: BucketRange::new(first, last), replicaset: name(1), epoch: 1 };
         let refused = |ranges| BucketMap::from_ranges(ranges).is_err();
         assert!(refused(vec![]));
-        assert!(refused(vec![range(2, 3)]));
+        assert!(refused(vec![range(0, 3)]));
+        assert!(refused(vec![range(2, BUCKETS_MAX + 2)]));
+        assert!(refused(vec![range(BUCKET_ID_MAX, BUCKET_ID_MAX + 1)]));
         assert!(refused(vec![range(1, 3), range(5, 6)]));
         assert!(refused(vec![range(1, 3), range(3, 6)]));
         assert!(refused(vec![range(1, 0)]));

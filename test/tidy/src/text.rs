@@ -8,7 +8,10 @@ const CHARS_MAX: usize = 120;
 
 /// Files whose form is not ours to choose.
 fn is_foreign(source: &Source) -> bool {
-    source.path == "Cargo.lock" || source.path.contains("/scripts/") || matches!(source.extension(), "slt" | "golden")
+    source.path == "Cargo.lock"
+        || source.path.starts_with("test/fuzz/found/")
+        || source.path.contains("/scripts/")
+        || matches!(source.extension(), "slt" | "golden")
 }
 
 pub fn check(source: &Source) -> Vec<Finding> {

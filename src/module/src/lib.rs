@@ -14,6 +14,7 @@
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
 //! | `schema` | spaces and indexes follow the catalog; rows of global tables |
+//! | `outlook` | what is to be done about placement, on its way from the leader to operators |
 //! | `moving` | buckets that change replicaset, both ends |
 //! | `router` | from a key to the master that owns it |
 //! | `storage` | rows in spaces of this instance |
@@ -50,6 +51,10 @@ mod tasks;
 
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
+
+/// For this library only: Tarantool and Lua keep theirs.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What `require('picodata.core')` runs: prepares Tarantool's API and returns the table of Lua functions.
 ///

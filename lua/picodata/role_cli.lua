@@ -5,6 +5,7 @@ local json = require('json')
 local yaml = require('yaml')
 local cli = require('picodata.cli')
 local console = require('picodata.console')
+local encode = require('picodata.json').encode
 local folder = require('picodata.folder')
 
 local role_cli = {}
@@ -112,7 +113,7 @@ function COMMANDS.deploy.run(given)
 end
 
 function COMMANDS.configure.run(given)
-    print(json.encode(call(given, 'configure', given[1], given.config).config))
+    print(encode(call(given, 'configure', given[1], given.config).config))
     return 0
 end
 
@@ -129,7 +130,7 @@ end
 function COMMANDS.call.run(given)
     local is_json, args = pcall(json.decode, given[2] or '[]')
     if not is_json then error([[the arguments are an array in JSON, such as '["Ann", 17]']], 0) end
-    print(json.encode((call(given, 'call', given[1], args, {on = given.on}))))
+    print(encode((call(given, 'call', given[1], args, {on = given.on}))))
     return 0
 end
 

@@ -32,6 +32,27 @@ def test_sums_are_what_their_columns_keep(cluster, clause):
     assert asked.call("crud.get", "sums", 1)["rows"] == asked.sql("SELECT * FROM sums") == [row]
 
 
+@pytest.mark.parametrize("data", [rb"\x41", rb"a\\b", rb"a\nb", b"\xff\x00", b""])
+def test_bytes_that_lua_has_read_can_be_written_back(cluster, data):
+    asked = cluster[0]
+    asked.sql("CREATE TABLE IF NOT EXISTS blobs (k BYTEA PRIMARY KEY, a BYTEA, b BYTEA)")
+    asked.call("crud.insert", "blobs", [data, data])
+    code = """local crud, key = require('picodata').crud, ...
+    crud.replace('blobs', crud.get('blobs', key).rows[1])
+    crud.update('blobs', key, {{'=', 'b', key}})
+    return crud.count('blobs', {{'==', 'b', key}})"""
+    assert asked.eval(code, data) == [1]
+    assert asked.sql("DELETE FROM blobs RETURNING *") == [[data] * 3]
+
+
+def test_a_text_for_bytes_has_escapes_in_sql(cluster):
+    asked = cluster[0]
+    asked.sql("CREATE TABLE escaped (id INT PRIMARY KEY, a BYTEA, b BYTEA)")
+    asked.sql("INSERT INTO escaped VALUES (1, ?, NULL)", r"\x41")
+    asked.sql("BEGIN; UPDATE escaped SET b = ? WHERE id = 1; COMMIT", r"a\\b")
+    assert asked.sql("SELECT a, b FROM escaped") == [[b"A", rb"a\b"]]
+
+
 def test_nan_is_no_key(cluster):
     asked = cluster[0]
     asked.sql(

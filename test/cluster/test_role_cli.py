@@ -58,6 +58,11 @@ def test_watch_deploys_at_each_save_and_outlasts_mistakes(cluster, tmp_path):
         watcher.wait()
 
 
+def test_call_prints_all_digits(cluster):
+    programs.deploy(cluster[0], "digits", "function role.functions.echo(value) return value end")
+    assert role("call", "digits.echo", "[[1234567890123.45]]", address(cluster[0])) == "[1234567890123.45]\n"
+
+
 def test_wrong_words_are_named(cluster, tmp_path):
     assert "--wach" in role("deploy", tmp_path, "--wach", status=2)
     assert "needs a folder" in role("deploy", status=2)

@@ -188,6 +188,8 @@ def parameter(column, value):
         and column.type != "UUID"
     ):
         raise engines.Refused("bytes are no text, and a UUID is neither")
+    if column.type == "VARBINARY" and isinstance(value, str):
+        return value.encode()
     if column.is_whole() and isinstance(value, float) and 2**53 <= abs(value) < 1e38:
         # SQL compares integers with doubles as doubles, which do not tell these from their neighbours.
         return Decimal(int(value))

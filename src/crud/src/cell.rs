@@ -71,13 +71,15 @@ impl Cell {
         Ok(side)
     }
 
-    /// A value as it was sent. A map or an array for a JSON column becomes its text.
-    fn read(self, reader: &mut Reader<'_>) -> Result<Value> {
-        let is_structure = matches!(reader.peek()?, 0x80..=0x9f | 0xdc..=0xdf);
-        if self.ty == ColumnType::Json && is_structure {
-            json::text_of(reader).map(Value::Text)
-        } else {
-            reader.value()
+    /// Consumes a value as a program sends it. A map or an array for a JSON column becomes its text. A string for VARBINARY
+    /// is its bytes as they are: Lua has no other form for them.
+    ///
+    /// Errors: `WrongType`, `Argument`.
+    pub fn read(self, reader: &mut Reader<'_>) -> Result<Value> {
+        match (self.ty, reader.peek()?) {
+            (ColumnType::Json, 0x80..=0x9f | 0xdc..=0xdf) => json::text_of(reader).map(Value::Text),
+            (ColumnType::Varbinary, marker) if is_text(marker) => Ok(Value::Bytes(reader.str_bytes()?.to_vec())),
+            _ => reader.value(),
         }
     }
 
@@ -223,6 +225,10 @@ mod tests {
             value.write_stored(&mut sent);
             let ours = write(ty, &sent).map_err(|e| e.code);
             let mut long_way = Vec::new();
+            let value = match value {
+                Value::Text(text) if ty == ColumnType::Varbinary => Value::Bytes(text.into_bytes()),
+                value => value,
+            };
             let coerced = value.coerce(ty).and_then(|v| Cell::new(ty).check_json(&v).map(|()| v));
             match coerced {
                 Ok(kept) => {

@@ -1,7 +1,11 @@
 //! MessagePack as JSON text, and back.
 
 use model::msgpack::{self, DEPTH_MAX, Reader};
-use model::{Code, Error, Result, Value};
+use model::{Code, ColumnType, Decimal, Error, Result, Value, json};
+use std::collections::BTreeMap;
+
+/// Significant digits that tell all doubles apart.
+const DOUBLE_DIGITS_MAX: usize = 17;
 
 /// Consumes one object.
 ///
@@ -18,7 +22,6 @@ pub fn shown(bytes: &[u8]) -> Result<String> {
     let leaf = |reader: &mut Reader<'_>, out: &mut String| {
         match reader.peek()? {
             0xa0..=0xbf | 0xd9..=0xdb => push_string(&reader.str_lossy()?, out),
-            0xcf => out.push_str(&reader.uint()?.to_string()),
             _ => {
                 let value = reader.value()?;
                 write_scalar(&value, out).unwrap_or_else(|_| push_string(&value.to_string(), out));
@@ -31,38 +34,54 @@ pub fn shown(bytes: &[u8]) -> Result<String> {
     Ok(out)
 }
 
-/// Appends the MessagePack of a JSON text. On a worker thread: the parser recurses.
+/// Appends the MessagePack of a JSON text. A number that no double tells exactly becomes a decimal. On a worker thread: it
+/// recurses.
 ///
-/// Errors: `WrongType`.
+/// Errors: `WrongType`; `ValueOutOfRange` for a number that is neither.
 pub fn pack(text: &str, out: &mut Vec<u8>) -> Result<()> {
-    let value = serde_json::from_str(text).map_err(|error| Error::new(Code::WrongType, format!("no JSON: {error}")))?;
-    pack_value(&value, out);
+    if !json::is_json(text) {
+        return Err(model::text::unreadable(text, ColumnType::Json));
+    }
+    pack_value(text.trim(), out)
+}
+
+fn pack_value(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    let (mut items, mut members) = (Vec::new(), BTreeMap::new());
+    if json::items(text, &mut |item| items.push(item)).is_some() {
+        msgpack::write_array_len(out, items.len());
+        return items.into_iter().try_for_each(|item| pack_value(item, out));
+    }
+    if json::members(text, &mut |name, value| _ = members.insert(name, value)).is_some() {
+        msgpack::write_map_len(out, members.len());
+        return members.into_iter().try_for_each(|(name, value)| {
+            msgpack::write_str(out, &name);
+            pack_value(value, out)
+        });
+    }
+    match (text, json::plain(text), text.parse()) {
+        (_, None, _) => msgpack::write_nil(out),
+        ("true" | "false", ..) => msgpack::write_bool(out, text == "true"),
+        (_, Some(string), _) if text.starts_with('"') => msgpack::write_str(out, &string),
+        (.., Ok(whole)) => msgpack::write_uint(out, whole),
+        _ => number(text)?.write_shown(out),
+    }
     Ok(())
 }
 
-fn pack_value(value: &serde_json::Value, out: &mut Vec<u8>) {
-    use serde_json::Value::{Array, Bool, Null, Number, Object, String};
-    match value {
-        Null => msgpack::write_nil(out),
-        Bool(flag) => msgpack::write_bool(out, *flag),
-        Number(number) => match (number.as_u64(), number.as_i64()) {
-            (Some(whole), _) => msgpack::write_uint(out, whole),
-            (_, Some(whole)) => msgpack::write_int(out, whole),
-            _ => msgpack::write_double(out, number.as_f64().unwrap_or(f64::NAN)),
-        },
-        String(text) => msgpack::write_str(out, text),
-        Array(items) => {
-            msgpack::write_array_len(out, items.len());
-            items.iter().for_each(|item| pack_value(item, out));
+fn number(text: &str) -> Result<Value> {
+    let double = text.parse().ok().filter(|double: &f64| double.is_finite());
+    let is_exact = |double: f64, decimal: Decimal| Decimal::near_double(double).0.normalized() == decimal.normalized();
+    let digits = || text.split(['e', 'E']).next().unwrap_or(text).trim_matches(['-', '0', '.']).replace('.', "").len();
+    Ok(match (text.parse(), double, text.parse()) {
+        (Ok(integer), ..) => Value::Integer(integer),
+        (_, Some(double), Ok(decimal)) if is_exact(double, decimal) => Value::Double(double),
+        (.., Ok(decimal)) => Value::Decimal(decimal),
+        (_, Some(double), _) if digits() <= DOUBLE_DIGITS_MAX => Value::Double(double),
+        _ => {
+            let error = Error::new(Code::ValueOutOfRange, "a number in the JSON fits neither a double nor a decimal");
+            return Err(error.with_hint("put it in quotes"));
         }
-        Object(members) => {
-            msgpack::write_map_len(out, members.len());
-            for (name, member) in members {
-                msgpack::write_str(out, name);
-                pack_value(member, out);
-            }
-        }
-    }
+    })
 }
 
 /// Writes a value that is no map and no array.
@@ -135,6 +154,23 @@ mod tests {
 
     fn text(bytes: &[u8]) -> Result<String, Code> {
         text_of(&mut Reader::new(bytes)).map_err(|error| error.code)
+    }
+
+    fn packed(json: &str) -> Result<Vec<u8>, Code> {
+        let mut bytes = Vec::new();
+        pack(json, &mut bytes).map(|()| bytes).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn texts_come_back_with_all_digits_of_their_numbers() {
+        let numbers = "[-7,18446744073709551615,0.1,1234567890123456.78,-123456789012345678901234567890,1e+300]";
+        for json in [numbers, r#"{"":{},"a\"":[[],null,true,"1","null"]}"#] {
+            assert_eq!(shown(&packed(&format!(" {json}\n")).unwrap()).unwrap(), json);
+        }
+        assert_eq!(Reader::new(&packed("19.90").unwrap()).value(), Ok(Value::Double(19.9)));
+        assert_eq!(packed(&"7".repeat(39)), Err(Code::ValueOutOfRange));
+        assert_eq!(packed("1e999"), Err(Code::ValueOutOfRange));
+        assert_eq!(packed("[1,]"), Err(Code::WrongType));
     }
 
     #[test]

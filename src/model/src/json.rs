@@ -60,30 +60,34 @@ fn unescaped(text: &str) -> String {
 
 /// The value of an object's field: the last one of the name, as in PostgreSQL.
 pub fn field<'a>(json: &'a str, key: &str) -> Option<&'a str> {
+    let mut found = None;
+    members(json, &mut |name, value| found = if name == key { Some(value) } else { found })?;
+    found
+}
+
+/// Calls `each` with the names and values of an object; None when the text is none.
+pub fn members<'a>(json: &'a str, each: &mut dyn FnMut(String, &'a str)) -> Option<()> {
     let mut cursor = Cursor { bytes: json.as_bytes(), at: 0 };
     cursor.blanks();
     cursor.sign(b'{')?;
-    let mut found = None;
     cursor.blanks();
     if cursor.sign(b'}').is_some() {
-        return None;
+        return Some(());
     }
     loop {
         cursor.blanks();
-        let name = cursor.at;
+        let start = cursor.at;
         cursor.string()?;
-        let is_it = unescaped(json.get(name + 1..cursor.at - 1)?) == key;
+        let name = unescaped(json.get(start + 1..cursor.at - 1)?);
         cursor.blanks();
         cursor.sign(b':')?;
         cursor.blanks();
         let start = cursor.at;
         cursor.value(0)?;
-        if is_it {
-            found = json.get(start..cursor.at);
-        }
+        each(name, json.get(start..cursor.at)?);
         cursor.blanks();
         if cursor.sign(b',').is_none() {
-            return cursor.sign(b'}').and(found);
+            return cursor.sign(b'}');
         }
     }
 }

@@ -225,14 +225,12 @@ impl<'a> Reader<'a> {
     }
 
     pub fn uint(&mut self) -> Result<u64> {
-        match self.value()? {
-            Value::Integer(i) => u64::try_from(i).map_err(|_| expected("a number that is not negative")),
-            _ => Err(expected("an integer")),
-        }
+        u64::try_from(self.int()?).map_err(|_| expected("a number that is not negative"))
     }
 
     pub fn int(&mut self) -> Result<i64> {
-        match self.value()? {
+        let is_integer = matches!(self.peek()?, 0x00..=0x7f | 0xcc..=0xd3 | 0xe0..=0xff);
+        match if is_integer { self.number_value()? } else { self.value()? } {
             Value::Integer(i) => Ok(i),
             _ => Err(expected("an integer")),
         }
@@ -319,7 +317,10 @@ impl<'a> Reader<'a> {
                 Value::Null
             }
             0xc2 | 0xc3 => Value::Boolean(self.bool()?),
-            0xa0..=0xbf | 0xd9..=0xdb => Value::Text(self.str()?.to_owned()),
+            0xa0..=0xbf | 0xd9..=0xdb => {
+                let hint = r"send bytes as MessagePack's binary; from Lua, as '\\x' .. bytes:hex()";
+                Value::Text(self.str().map_err(|error| error.with_hint(hint))?.to_owned())
+            }
             0xc4..=0xc6 => Value::Bytes(self.bin()?.to_vec()),
             0x90..=0x9f | 0xdc | 0xdd => {
                 if depth >= DEPTH_MAX {
@@ -379,10 +380,12 @@ impl<'a> Reader<'a> {
     }
 }
 
+#[cold]
 fn broken() -> Error {
     Error::new(Code::Argument, "the MessagePack is cut short or malformed")
 }
 
+#[cold]
 fn expected(what: &str) -> Error {
     Error::new(Code::Argument, format!("expected {what}"))
 }

@@ -31,8 +31,6 @@ fn fingerprint(reader: &mut Reader<'_>, depth: usize) -> Result<u64> {
         0x90..=0x9f | 0xdc | 0xdd => (0..reader.array_len()?).try_fold(0, |before, _| Ok(mix(before, inner(reader)?))),
         0xa0..=0xbf | 0xd9..=0xdb => reader.str_bytes().map(xxh3_64),
         0xc4..=0xc6 => reader.bin().map(xxh3_64),
-        // Beyond the integers of SQL.
-        0xcf => reader.uint().map(|number| mix(1, number)),
         _ => Ok(match reader.value()? {
             Value::Integer(number) => mix(1, number as u64),
             Value::Double(number) if number as i64 as f64 == number => mix(1, number as i64 as u64),

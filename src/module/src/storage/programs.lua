@@ -1,7 +1,7 @@
 -- Users' programs. Bodies of procedures are compiled once for each version. A function returns MessagePack, or nothing
 -- when it does not know the program.
 local script = ...
-local json = require('json')
+local json = require('picodata.json')
 local msgpack = require('msgpack')
 
 local programs = {}

@@ -75,11 +75,15 @@ fn check_clauses(insert: &Insert) -> Result<()> {
         Some([SelectItem::UnnamedExpr(Expr::Identifier(name))]) => fold(name).text == "id",
         returning => returning.is_none(),
     };
-    if returns_id && insert.columns.is_some() && insert.on_conflict == OnConflict::Fail {
-        return Ok(());
-    }
-    let message = format!("INSERT INTO {TASKS} names its columns, has no ON CONFLICT, and can return only id");
-    Err(Error::new(Code::Unsupported, message).with_hint("the column idempotency_key keeps a task from doubling"))
+    let (rule, hint) = match () {
+        () if insert.columns.is_none() => ("has to name its columns", "such as (task, on_table, key, args)"),
+        () if insert.on_conflict != OnConflict::Fail => {
+            ("has no ON CONFLICT", "the column idempotency_key keeps a task from doubling")
+        }
+        () if !returns_id => ("can return only id", "picodata.task.get(id) has the rest"),
+        () => return Ok(()),
+    };
+    Err(Error::new(Code::Unsupported, format!("INSERT INTO {TASKS} {rule}")).with_hint(hint))
 }
 
 /// The columns as a table, for reading the statement.

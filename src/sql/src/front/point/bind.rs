@@ -135,7 +135,7 @@ impl PointPlan {
                     // Numbers count what users see: a column that was dropped keeps its place, and has none.
                     let number = self.layout.visible.iter().take_while(|at| **at != assignment.column).count() + 1;
                     msgpack::write_uint(&mut user, number as u64);
-                    user.extend_from_slice(value);
+                    write_given(value, ty, &mut user)?;
                 }
                 let check =
                     is_plain.then(|| update::translate(&self.layout, &mut Reader::new(&user), &mut bound.operations));
@@ -272,10 +272,21 @@ fn insert_row(row: &[Source], params: &[u8], writer: &RowWriter<'_>, bound: &mut
     let mut given = std::mem::take(&mut bound.scratch);
     given.clear();
     msgpack::write_array_len(&mut given, row.len());
-    row.iter().for_each(|value| given.extend_from_slice(source(value, params, bound)));
+    for (value, column) in row.iter().zip(&writer.layout.visible) {
+        write_given(source(value, params, bound), writer.layout.cells[*column].ty, &mut given)?;
+    }
     let bucket = writer.row(&mut Reader::new(&given), &mut bound.items);
     bound.scratch = given;
     bound.ends.push((bound.items.len(), bucket?));
+    Ok(())
+}
+
+/// Appends a value as `crud` takes it, which knows no escapes in a text for VARBINARY.
+fn write_given(raw: &[u8], ty: ColumnType, out: &mut Vec<u8>) -> Result<()> {
+    match ty {
+        ColumnType::Varbinary if is_text(raw) => Reader::new(raw).value()?.coerce(ty)?.write_shown(out),
+        _ => out.extend_from_slice(raw),
+    }
     Ok(())
 }
 

@@ -113,6 +113,13 @@ def test_configuration_is_checked_before_anything_changes_and_secrets_stay_hidde
     assert not any("s3cr3t" in instance.log() for instance in cluster)
 
 
+def test_a_secret_stays_hidden_in_json_and_in_a_version_that_forgets_to_mark_it(db):
+    code, secret = "function role.functions.fail() error(role_config()) end", {"key": 'ab/c"d\\e\nf'}
+    deploy(db, "coded", code, config={"key": {"secret": True}}, options={"config": secret})
+    assert '{"key":"***"}' in refusal("PROCEDURE", db.call, "role.call", "coded.fail")
+    assert deploy(db, "coded", code, "2", config={"key": {"type": "string"}})["config"] == {"key": "***"}
+
+
 def broken(code="", **rest):
     return files("bad", code, "2", **rest)
 
@@ -127,6 +134,8 @@ BAD = {
     "a version that exists": (files("bad", "local other"), "ALREADY_EXISTS", "other files"),
     "syntax": (broken(more={"lib/a.lua": "\n\nlocal = 1"}), "SYNTAX", "bad/lib/a.lua:3"),
     "no table": ({**broken(), "init.lua": "local a"}, "CONFIG", "returns no table"),
+    "a misspelt part": (broken("function role.Start() end"), "CONFIG", '"start"'),
+    "a part in the singular": (broken("role.task, role.tasks = role.tasks"), "CONFIG", '"tasks"'),
     "code that raises": (broken("error('boom')"), "ROLE_FAILED", "bad/init.lua:5: boom"),
     "code that spins": (broken("while true do end"), "ROLE_FAILED", "let nobody else run"),
     "start raises": (broken("function role.start() error('boom') end"), "ROLE_FAILED", "on i1 in start"),

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+from decimal import Decimal
 
 import pytest
 from harness import wait_until
@@ -116,6 +117,20 @@ def test_a_task_without_a_key_reaches_no_sharded_row_and_tx_ends_with_its_handle
     run(db, "w.lua", None, "rawset(outside, 'kept', tx)")
     late = [i.eval("return rawget(_G, 'kept') and tostring(select(2, pcall(kept.get, 't', 1)))")[0] for i in cluster]
     assert any("outside of the handler" in (answer or "") for answer in late)
+
+
+@pytest.mark.parametrize("code", ["pcall(tx.give_up, 'poor')", "return nil, 'poor'"])
+def test_a_failure_that_is_not_raised_keeps_no_effect(db, key, code):
+    task = run(db, "w.lua", key, code, attempts=1)
+    assert (task["state"], value(db, key)) == ("dead", None) and "poor" in task["error"]
+    assert run(db, "w.lua", key, "return false, 'a result'")["result"] is False
+
+
+def test_numbers_keep_their_digits_on_the_way_through_sql(db):
+    args = "[[0.1,1234567890123456.78,18446744073709551615]]"
+    ((task,),) = db.sql("INSERT INTO _pico_task (task, args) VALUES ('w.echo', ?) RETURNING id", args)
+    assert ended(db, task)["result"] == [0.1, Decimal("1234567890123456.78"), 2**64 - 1]
+    assert db.sql("SELECT args, result FROM _pico_task WHERE id = ?", task) == [[args, args[1:-1]]]
 
 
 def test_failures_are_retried_as_the_handler_says(db, key):

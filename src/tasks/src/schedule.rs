@@ -7,7 +7,7 @@ use crate::rules::{self, Store};
 use crate::{DAY_S, Home, Id, MS, Policy, SECOND, State, Submission, Task};
 use model::options::Options;
 use model::temporal::format_timestamp;
-use model::{Code, Error, Result, RoleId};
+use model::{Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -107,6 +107,7 @@ pub struct Plan {
     pub name: String,
     pub schedule: Arc<Schedule>,
     pub cursor: Id,
+    table_id: Option<TableId>,
     cron: Option<Cron>,
 }
 
@@ -117,9 +118,10 @@ impl Plan {
             Timing::Cron { line, zone } => Some(Cron::parse(line, zone)?),
             Timing::Every { .. } => None,
         };
+        let table_id = home.map(|home| home.table);
         let home = home.map_or(hash(name), |home| home.hash as i64);
         let cursor = Id { home, number: schedule.cursor_number(name) };
-        Ok(Plan { name: name.to_owned(), schedule, cursor, cron })
+        Ok(Plan { name: name.to_owned(), schedule, cursor, table_id, cron })
     }
 
     /// The first period that is later than this time; `i64::MAX` when none comes.
@@ -170,7 +172,7 @@ impl Plan {
                 let numbers = [self.cursor.home, store.random()];
                 let task = schedule.submission.clone().into_task(usual, None, schedule.owner, now_us, numbers);
                 let idempotency_key = Some(format!("{}@{}", self.name, format_timestamp(period_us, true)));
-                last = Some(rules::submit(store, &Task { idempotency_key, ..task })?.id());
+                last = Some(rules::submit(store, &Task { idempotency_key, table_id: self.table_id, ..task })?.id());
             }
         }
         let cursor = Task { state: State::Cursor, name: self.name.clone(), at_us: period_us, ..Task::default() };

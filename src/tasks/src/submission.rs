@@ -5,7 +5,7 @@ use crate::{DAY_S, DEFAULT_QUEUE, MS, Task, payload};
 use model::msgpack::Reader;
 use model::options::Options;
 use model::temporal::parse_timestamp;
-use model::{Code, Error, Result, RoleId};
+use model::{Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -45,6 +45,7 @@ impl Policy {
 /// Where the key of a task lies.
 #[derive(Clone, Copy, Debug)]
 pub struct Home {
+    pub table: TableId,
     /// The hash of the sharding key.
     pub hash: u64,
     /// A hash of the table and the whole key: idempotency keys are unique within it.
@@ -107,6 +108,7 @@ impl Submission {
             number: idempotency_key.as_ref().map_or(random[1], scoped),
             queue: policy.queue.or_else(|| usual.queue.clone()).filter(|queue| queue != DEFAULT_QUEUE),
             table,
+            table_id: home.map(|home| home.table),
             key,
             args: Some(self.args),
             owner,

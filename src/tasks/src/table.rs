@@ -6,7 +6,7 @@ use model::table::{TASK_ROWS, TASKS};
 use model::{Column, Distribution, Durability, Engine, Rewrites, RoleId, Table, TableState, TierName, View};
 
 /// The fields of `Task` behind its bucket.
-const STORED: [(&str, ColumnType); 28] = [
+const STORED: [(&str, ColumnType); 29] = [
     ("home", BigInt),
     ("number", BigInt),
     ("state", BigInt),
@@ -35,6 +35,7 @@ const STORED: [(&str, ColumnType); 28] = [
     ("error", Text),
     ("link_home", BigInt),
     ("link_number", BigInt),
+    ("table_id", BigInt),
 ];
 
 /// The columns of `_pico_task`.

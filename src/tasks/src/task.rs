@@ -1,7 +1,7 @@
 //! A task's row.
 
 use crate::{DEFAULT_QUEUE, Id, SECOND, Token};
-use model::{BucketId, Code, Error, Result, RoleId};
+use model::{BucketId, Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -90,6 +90,7 @@ pub struct Task {
     pub name: String,
     /// None for the default queue.
     pub queue: Option<String>,
+    /// As it was named when the task was submitted.
     pub table: Option<String>,
     /// A MessagePack array.
     pub key: Option<ByteBuf>,
@@ -124,6 +125,8 @@ pub struct Task {
     /// In a follow-up that has arrived: its `Outgoing` row, as long as that may still be there.
     pub link_home: Option<i64>,
     pub link_number: Option<i64>,
+    /// The table whose rows the task moves with. Its name may be another table's by now.
+    pub table_id: Option<TableId>,
 }
 
 impl Task {
@@ -151,6 +154,11 @@ impl Task {
 
     pub fn with_link(self, link: Option<Id>) -> Task {
         Task { link_home: link.map(|id| id.home), link_number: link.map(|id| id.number), ..self }
+    }
+
+    /// The table and the key that the task lives beside.
+    pub fn place(&self) -> Option<(TableId, &[u8])> {
+        Some((self.table_id?, self.key.as_ref()?))
     }
 
     pub fn token(&self) -> Option<Token> {

@@ -100,6 +100,11 @@ impl Config {
             config.given.insert(name.to_owned(), value.to_vec().into());
         }
         config.given.retain(|_, value| !Reader::new(value).is_nil());
+        // What was given as a secret stays one, whatever a later version says.
+        for (name, _, value) in earlier.iter().flat_map(|earlier| earlier.values()).filter(|(_, of, _)| of.is_secret) {
+            let is_kept = config.given.get(name).is_some_and(|kept| kept == value);
+            config.schema.get_mut(name).into_iter().for_each(|field| field.is_secret |= is_kept);
+        }
         config.values().try_for_each(|(name, field, value)| field.check(name, value))?;
         let lacks = |(name, field): &(&String, &Field)| field.is_required && config.value(name, field).is_none();
         if let Some((name, _)) = self.schema.iter().find(lacks) {
@@ -148,6 +153,16 @@ impl Config {
         let secrets = self.values().filter(|(_, field, _)| field.is_secret);
         let secrets =
             secrets.filter_map(|(.., value)| Reader::new(value).str().ok()).filter(|secret| !secret.is_empty());
-        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN))
+        let mut spellings: Vec<String> = secrets.flat_map(spellings).collect();
+        // One may be a part of another.
+        spellings.sort_by_key(|spelling| std::cmp::Reverse(spelling.len()));
+        spellings.iter().fold(text.to_owned(), |text, spelling| text.replace(spelling, HIDDEN))
     }
+}
+
+/// A secret as it is, and within JSON, whose slashes Tarantool escapes.
+fn spellings(secret: &str) -> [String; 3] {
+    let escapes = [("\\", r"\\"), ("\"", r#"\""#), ("\n", r"\n"), ("\r", r"\r"), ("\t", r"\t")];
+    let json = escapes.iter().fold(secret.to_owned(), |text, (plain, escaped)| text.replace(plain, escaped));
+    [secret.to_owned(), json.replace('/', r"\/"), json]
 }

@@ -19,7 +19,7 @@ use crate::shared::Shared;
 use crate::state::State;
 use migration::Migration;
 use model::error::missing;
-use model::{Code, Error, InstanceName, Result};
+use model::{Code, Error, InstanceName, Result, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,6 +236,12 @@ impl Programs {
 }
 
 impl State {
+    /// The table that has the name in a schedule now, and the schedule's key.
+    pub fn place_of<'s>(&self, schedule: &'s Schedule) -> Option<(TableId, &'s [u8])> {
+        let (table, key) = schedule.submission.place.as_ref()?;
+        Some((self.schema.tables.get(table)?.id, key))
+    }
+
     pub(crate) fn change_programs(&mut self, change: &ProgramChange, version: u64) -> Changes {
         // Worked on beside the state: a change that fails in the middle leaves nothing.
         let mut programs = Programs::clone(&self.programs);

@@ -16,7 +16,8 @@ function script.describe(failure)
     elseif type(failure) ~= 'table' then
         return msgpack.encode({0, tostring(failure), -1, false})
     end
-    local message = failure.message or getmetatable(failure) and failure or select(2, pcall(json.encode, failure))
+    local has_text = type(getmetatable(failure)) == 'table' and getmetatable(failure).__tostring
+    local message = failure.message or has_text and failure or select(2, pcall(json.encode, failure))
     local after_s = tonumber(failure.retry_after) or -1
     local after_ms = after_s >= 0 and math.ceil(math.min(after_s, RETRY_AFTER_S_MAX) * 1000) or -1
     return msgpack.encode({tostring(failure.picodata_code), tostring(message), after_ms, failure.give_up == true})

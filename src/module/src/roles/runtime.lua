@@ -13,13 +13,40 @@ local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'r
 --- What `init.lua` returned, and what it was given: {files = {path = content}, config}.
 local roles, given = {}, {}
 
+--- How the attempts that run have ended themselves, by their Lua threads: a `pcall` does not take that back.
+local endings = setmetatable({}, {__mode = 'k'})
+
+local function end_attempt(ending)
+    endings[coroutine.running()] = ending
+    error(ending)
+end
+
+--- The result of a program, which fails by returning nil and a reason.
+local function outcome(result, reason)
+    if result == nil and reason ~= nil then
+        error(reason, 0)
+    end
+    return result
+end
+
+--- The same for an attempt at a task.
+local function attempt(handler, ...)
+    local thread = coroutine.running()
+    endings[thread] = nil
+    local result, reason = handler(...)
+    if endings[thread] then
+        error(endings[thread])
+    end
+    return outcome(result, reason)
+end
+
 --- What `compute` and handlers end an attempt with.
 local Task = {
     retry = function(seconds, reason)
-        error({retry_after = seconds, message = reason or 'the handler asked to be run again'})
+        end_attempt({retry_after = seconds, message = reason or 'the handler asked to be run again'})
     end,
     give_up = function(reason)
-        error({give_up = true, message = reason or 'the handler gave up'})
+        end_attempt({give_up = true, message = reason or 'the handler gave up'})
     end,
 }
 local Tx = table.copy(Task)
@@ -34,6 +61,18 @@ local function expect(value, kind, what)
         script.raise('CONFIG', 'init.lua: %s is a %s, not %s', what, kind, type(value))
     end
     return value
+end
+
+--- A role may have parts of its own, but one that looks like a missing part of ours is a mistake.
+local function check_spelling(role)
+    for given_name in pairs(role) do
+        local word = tostring(given_name):lower()
+        for _, name in ipairs({'functions', 'tasks', unpack(HOOKS)}) do
+            if role[name] == nil and (word == name or word .. 's' == name) then
+                script.raise('CONFIG', 'init.lua: "%s" has no effect (hint: did you mean "%s"?)', given_name, name)
+            end
+        end
+    end
 end
 
 --- What a role offers, as `Manifest::offering` reads it.
@@ -71,6 +110,7 @@ function runtime.load(key, name)
     if type(role) ~= 'table' then
         script.raise('CONFIG', 'init.lua returns no table (hint: end it with `return %s`)', name)
     end
+    check_spelling(role)
     roles[key] = role
     return script.pack(offers(role))
 end
@@ -91,28 +131,28 @@ function runtime.hook(key, name, config)
 end
 
 function runtime.call(key, name, args)
-    return script.pack(roles[key].functions[name](script.unpack(args)))
+    return script.pack(outcome(roles[key].functions[name](script.unpack(args))))
 end
 
 function runtime.compute(key, name, order)
     local compute, task = roles[key].tasks[name].compute, msgpack.decode(order)
     if type(compute) == 'function' then
-        return script.pack(compute(setmetatable(task, Task)))
+        return script.pack(attempt(compute, setmetatable(task, Task)))
     end
     local result = box.func[compute]:call({task})
     return script.pack(box.tuple.is(result) and result:totable() or result)
 end
 
 --- The transaction of a task: its `run`, or with what was computed its `apply`. Returns the task's result.
-function runtime.handle(key, name, id, attempt, task_key, idempotency_key, args, computed)
+function runtime.handle(key, name, id, number, task_key, idempotency_key, args, computed)
     local handler = roles[key].tasks[name]
     task_key = task_key and msgpack.decode(task_key)
-    local tx = setmetatable({id = id, attempt = attempt, key = task_key, idempotency_key = idempotency_key}, Tx)
+    local tx = setmetatable({id = id, attempt = number, key = task_key, idempotency_key = idempotency_key}, Tx)
     if computed == nil then
-        return script.pack((type(handler) == 'table' and handler.run or handler)(tx, script.unpack(args)))
+        return script.pack(attempt(type(handler) == 'table' and handler.run or handler, tx, script.unpack(args)))
     end
     tx.args = msgpack.decode(args)
-    local result = handler.apply(tx, script.unpack('\x91' .. computed))
+    local result = attempt(handler.apply, tx, script.unpack('\x91' .. computed))
     return result == nil and computed or script.pack(result)
 end
 

@@ -46,7 +46,8 @@ impl Router {
             return Err(error.with_hint("name a sharded table, or none"));
         }
         let (hash, whole) = route.writer().hashes_of_key(key)?;
-        Ok(Some(Home { hash, scope: whole ^ u64::from(route.layout.table.id) }))
+        let table = route.layout.table.id;
+        Ok(Some(Home { table, hash, scope: whole ^ u64::from(table) }))
     }
 
     /// The row for the MessagePack options of `submit`. Does not yield.

@@ -7,7 +7,7 @@ use crate::node;
 use crud::retry::Failure;
 use crud::wire::Op;
 use model::msgpack::Reader;
-use model::{BucketId, Code, Error, Result, RoleId, TierBuckets};
+use model::{BucketId, Code, Error, Result, RoleId, TableId, TierBuckets};
 use std::rc::Rc;
 use tasks::request::Request;
 use tasks::{Id, Task};
@@ -19,12 +19,12 @@ fn no_such_task(id: Id) -> Error {
 
 impl Snapshot {
     /// The tier for tasks with this table and key, or with none. None when the table is gone: they stay where they are.
-    pub fn tier_of_tasks(&self, place: Option<(&str, &[u8])>) -> Option<&TierBuckets> {
+    pub fn tier_of_tasks(&self, place: Option<(TableId, &[u8])>) -> Option<&TierBuckets> {
         let tasks = self.tasks.as_ref()?;
         let Some((table, key)) = place.filter(|_| tasks.tiers.len() > 1) else {
             return Some(&tasks.tier.as_ref()?.buckets);
         };
-        let route = self.by_name.get(table)?;
+        let route = self.by_id.get(&table)?;
         match &route.layout.table.location.present {
             Some(tiering) => route.writer().tier_of_key(tiering, key).ok(),
             None => Some(&route.tier.as_ref()?.buckets),
@@ -32,7 +32,7 @@ impl Snapshot {
     }
 
     pub fn tier_of_task(&self, task: &Task) -> Option<&TierBuckets> {
-        self.tier_of_tasks(task.table.as_deref().zip(task.key.as_ref().map(|key| key.as_slice())))
+        self.tier_of_tasks(task.place())
     }
 
     fn master_in(&self, tier: Option<&TierBuckets>, id: Id) -> Result<Rc<Target>, Failure> {

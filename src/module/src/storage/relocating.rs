@@ -36,11 +36,11 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     let (table, key) = match task.state {
         // It has the key of its destination, and is delivered from where it is.
         tasks::State::Outgoing => return None,
-        tasks::State::Cursor => state.programs.schedules.get(&task.name)?.submission.place.clone()?,
-        _ => task.table.zip(task.key)?,
+        tasks::State::Cursor => state.place_of(state.programs.schedules.get(&task.name)?)?,
+        _ => task.place()?,
     };
-    let of = tables.get(state.schema.tables.get(&table)?.id)?;
-    both(of, &|tiering| Ok(sharding::bucket_in(RowWriter::new(of, 0).tier_of_key(tiering, &key)?, task.home as u64)))
+    let of = tables.get(table)?;
+    both(of, &|tiering| Ok(sharding::bucket_in(RowWriter::new(of, 0).tier_of_key(tiering, key)?, task.home as u64)))
 }
 
 /// The bucket that a tuple leaves for.

@@ -8,9 +8,10 @@ use catalog::State;
 use model::{Code, Result, TierName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use tasks::agenda::Timers;
 use tasks::schedule::{Next, Plan};
-use tasks::{Agenda, Id, Policy, SECOND, Task};
+use tasks::{Agenda, Id, Policy, SECOND, Schedule, Task};
 
 const FIRED_MAX: usize = 128;
 
@@ -34,6 +35,16 @@ pub fn is_in_use(state: &State, cursor: &Task) -> bool {
         .is_some_and(|schedule| schedule.cursor_number(&cursor.name) == cursor.number)
 }
 
+/// None for a schedule of another tier. Errors: those of its table, its key and its zone.
+fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<Plan>> {
+    let router = router::get()?;
+    let home = router.home_of(&schedule.submission)?;
+    if router.snapshot().tier_of_tasks(state.place_of(&schedule)).is_some_and(|its| its.tier != *tier) {
+        return Ok(None);
+    }
+    Plan::new(name, schedule, home).map(Some)
+}
+
 impl Timetable {
     /// The catalog or the buckets have changed.
     pub fn follow(&mut self, state: &State, tier: &TierName, agenda: &mut Agenda) {
@@ -50,15 +61,8 @@ impl Timetable {
     fn plan(&mut self, state: &State, tier: &TierName) {
         self.plans.clear();
         for (name, schedule) in &state.programs.schedules {
-            let place = schedule.submission.place.as_ref().map(|(table, key)| (table.as_str(), key.as_slice()));
-            if router::get()
-                .is_ok_and(|router| router.snapshot().tier_of_tasks(place).is_some_and(|its| its.tier != *tier))
-            {
-                continue;
-            }
-            let home = router::get().and_then(|router| router.home_of(&schedule.submission));
-            match home.and_then(|home| Plan::new(name, schedule.arc(), home)) {
-                Ok(plan) => _ = self.plans.insert(plan.cursor, Rc::new(plan)),
+            match plan_in(tier, state, name, schedule.arc()) {
+                Ok(plan) => self.plans.extend(plan.map(|plan| (plan.cursor, Rc::new(plan)))),
                 Err(error) => log::error!("schedule {name} does not fire: {error}"),
             }
         }

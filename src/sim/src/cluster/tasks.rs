@@ -96,7 +96,7 @@ impl Store for Transaction {
 }
 
 fn home(key: Key) -> Option<Home> {
-    Some(Home { hash: key, scope: key })
+    Some(Home { table: 1, hash: key, scope: key })
 }
 
 impl Transaction {

@@ -76,8 +76,13 @@ impl Master {
     fn submit(&mut self, key: u64, mut options: Value) -> Result<Task, Code> {
         options["task"] = "t".into();
         let (submission, random) = (Submission::read(&packed(&options)).unwrap(), [0, self.random()]);
-        let task =
-            submission.into_task(&Policy::default(), Some(Home { hash: key, scope: key }), 1, self.now_us, random);
+        let task = submission.into_task(
+            &Policy::default(),
+            Some(Home { table: 1, hash: key, scope: key }),
+            1,
+            self.now_us,
+            random,
+        );
         rules::submit(self, &task).map_err(|error| error.code)
     }
 
@@ -137,6 +142,14 @@ fn an_idempotency_key_is_remembered_for_a_day_after_the_end_and_is_no_history() 
     assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": [1.0]})), Ok(done));
     assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": ["1"]})), Err(Code::IdempotencyMismatch));
     assert!(!master.keeps(&task, 1));
+}
+
+#[test]
+fn integers_beyond_those_of_sql_are_arguments_too() {
+    let (mut master, order) = (Master::new(), |number: u64| json!({"idempotency_key": "k", "args": [number]}));
+    let task = master.submit(1, order(u64::MAX)).unwrap();
+    assert_eq!(master.submit(1, order(u64::MAX)), Ok(task));
+    assert_eq!(master.submit(1, order(u64::MAX - 1)), Err(Code::IdempotencyMismatch));
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-fn newcomer(number: u8) -> Newcomer {
+pub(super) fn newcomer(number: u8) -> Newcomer {
     Newcomer {
         name: format!("i{number}").into(),
         uuid: format!("00000000-0000-0000-0000-0000000000{number:02}"),
@@ -41,7 +41,7 @@ fn newcomer(number: u8) -> Newcomer {
     }
 }
 
-fn online(number: u8) -> Op {
+pub(super) fn online(number: u8) -> Op {
     Op::SetInstanceState { instance: newcomer(number).name, incarnation: 1, state: InstanceState::Online }
 }
 
@@ -141,6 +141,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ])
         })
         .collect();
-    seeds.push(joined(beginning().into_iter().map(|op| encode(op, Guard::None))));
+    for story in super::stories::all().into_iter().chain([beginning()]) {
+        seeds.push(joined(story.into_iter().map(|op| encode(op, Guard::None))));
+    }
     seeds
 }

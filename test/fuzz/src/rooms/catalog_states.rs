@@ -11,6 +11,7 @@ pub fn run(data: &[u8]) {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let states = [State::default(), super::catalog_entries::state()];
-    states.iter().filter_map(|state| state.to_bytes().ok()).collect()
+    let later = super::stories::all().into_iter().map(|story| super::stories::told(&story));
+    let states = [State::default(), super::catalog_entries::state()].into_iter().chain(later);
+    states.filter_map(|state| state.to_bytes().ok()).collect()
 }

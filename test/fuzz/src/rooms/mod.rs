@@ -10,6 +10,7 @@ mod programs;
 mod raft_logs;
 mod raft_messages;
 mod requests;
+mod stories;
 mod submissions;
 mod tables;
 mod values;

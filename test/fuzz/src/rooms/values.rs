@@ -47,7 +47,10 @@ fn hash(value: &Value, data: &[u8]) {
 fn write(value: &Value, data: &[u8], ty: ColumnType) {
     let mut out = Vec::new();
     let written = Cell::new(ty).write(&mut Reader::new(data), &mut out);
-    let kept = value.clone().coerce(ty);
+    let kept = match value {
+        Value::Text(text) if ty == ColumnType::Varbinary => Ok(Value::Bytes(text.clone().into_bytes())),
+        _ => value.clone().coerce(ty),
+    };
     if value.is_null() || matches!(value, Value::Array(_)) {
         return;
     }
@@ -73,6 +76,11 @@ fn read(text: &str, ty: ColumnType) {
     if json::is_json(text) {
         let _ = (json::plain(text.trim()), json::field(text, "a"), json::item(text, -1));
         json::items(text, &mut |item| assert!(json::is_json(item), "{item:?} in {text:?}"));
+    }
+    let mut packed = Vec::new();
+    if crud::json::pack(text, &mut packed).is_ok() {
+        assert_eq!(Reader::new(&packed).raw(), Ok(&packed[..]), "{text:?}");
+        let _ = crud::json::shown(&packed).map(|again| assert!(json::is_json(&again), "{again:?} of {text:?}"));
     }
 }
 

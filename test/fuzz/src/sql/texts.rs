@@ -83,5 +83,17 @@ fn written(tokens: &[TokenWithSpan]) -> Option<String> {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    super::statements().into_iter().map(String::into_bytes).collect()
+    // The SQL files run on clusters in memory, which have neither tiers nor users.
+    let others = [
+        "CREATE TIER IF NOT EXISTS eu WITH (replication_factor = 3, inside = 'region=eu', can_vote = false)",
+        "ALTER TIER eu SET (min_in_sync = NULL) WAIT APPLIED GLOBALLY",
+        "EXPLAIN ALTER TABLE a, b SET TIER eu",
+        "ALTER TABLE a ADD RULE r WHERE k IN ('DE', -1.5) IN TIER eu OPTION (TIMEOUT = 1)",
+        "ALTER TABLE a ADD RULE r WHERE k > DATE '2020-01-01' AND k <= 7 IN TIER eu",
+        "ALTER TABLE a DROP RULE IF EXISTS r",
+        "ALTER TABLE a CANCEL MOVE",
+        "CREATE USER ann PASSWORD 'long enough'",
+        "GRANT EXECUTE ON FUNCTION shop.total TO ann WITH GRANT OPTION",
+    ];
+    super::statements().into_iter().chain(others.map(str::to_owned)).map(String::into_bytes).collect()
 }

@@ -4,7 +4,7 @@ import random
 
 import pytest
 from harness import wait_until
-from placing import BY_TENANT, MIB, PLAIN, Loop, fill, held_bytes, join, wait_rest, why, work
+from placing import BY_TENANT, MIB, PLAIN, Loop, add_tier, fill, held_bytes, join, wait_rest, why, work
 from programs import Client, keys_on, refusal, user
 
 
@@ -50,8 +50,35 @@ def test_moves_fill_nobody_above_85_percent_and_an_expulsion_that_would_is_refus
     assert "of default_1 would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", db.name)
     db.call("set_weight", "default_1", 0)
     why(db, "balance default", "add a replicaset")
-    assert 0.8 < cluster[1].eval("return box.slab.info().arena_used")[0] / (320 * MIB) <= 0.85
+    assert 0.94 < cluster[1].eval("return box.slab.info().arena_used")[0] / ((280 - 16) * MIB) <= 1
     assert db.sql("SELECT count(*) FROM t") == [[90_000]]
+
+
+def test_moves_leave_a_small_instance_room_for_writes(workshop):
+    cluster = workshop.cluster(2, memtx_memory=64 * MIB).start()
+    db = cluster[0]
+    db.sql(PLAIN)
+    fill(db, 44_000, 1000)
+    wait_rest(db)
+    assert "would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", "i2")
+    (small,) = add_tier(cluster, "small", 1, memtx_memory=64 * MIB)
+    db.sql("CREATE TABLE other (id INT PRIMARY KEY, body TEXT) DISTRIBUTED BY (id) IN TIER small")
+    assert "small_1 has room for" in str(db.sql("EXPLAIN ALTER TABLE t SET TIER small"))
+    db.sql("ALTER TABLE t SET TIER small")
+    why(db, "t to tier small", "moves fill 40 of its 64 MiB")
+    assert small.sql("INSERT INTO other SELECT n, repeat('x', 1000) FROM generate_series(1, 1000) AS s(n)") == 1000
+
+
+def test_a_replica_without_memory_says_so_and_copies_anew_when_the_rows_fit(workshop):
+    cluster = workshop.cluster(1, replication_factor=2).start()
+    db, small = cluster[0], join(cluster, memtx_memory=64 * MIB)
+    db.sql(PLAIN)
+    cluster.wait_in_sync()
+    fill(db, 60_000, 1000)
+    wait_until(lambda: "memtx_memory" in (db.status()["instances"][1]["raft_error"] or ""), "the cause")
+    db.sql("DELETE FROM t WHERE id > 100")
+    cluster.wait_in_sync(60)
+    assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None
 
 
 def test_hot_buckets_are_exchanged_and_one_that_is_hot_alone_is_named(workshop):

@@ -6,6 +6,7 @@ import time
 
 import postgres
 import pytest
+import tarantool
 from harness import wait_until
 from placing import MIB, PLAIN, Loop, add_tier, fill, held_bytes, join, start_with_tier, stored, wait_rest, why, work
 from programs import Client, deploy, ended, refusal, run, submit, user
@@ -188,6 +189,52 @@ def test_tasks_tokens_keys_and_schedules_go_with_their_rows(tiers):
     db.sql("DROP TABLE w")
 
 
+ASCENDING = {
+    "BIGINT": ["-9223372036854775807", "-1", "0", "7", "9223372036854775807"],
+    "DECIMAL(10, 2)": ["-1.5", "0", "1", "1.01", "10"],
+    "DOUBLE PRECISION": ["-1e300", "0", "0.1", "1", "1e300"],
+    "REAL": ["-2", "0", "0.25", "1", "1024"],
+    "TEXT": ["''", "'B'", "'a'", "'a '", "'я'"],
+    "CHAR(3)": ["''", "'A'", "'AB'", "'ABC'", "'B'"],
+    "BYTEA": [r"'\x'", r"'\x00'", r"'\x7f'", r"'\x80'", r"'\xff'"],
+    "UUID": [f"'{digit * 8}-0000-4000-8000-000000000000'" for digit in "0179f"],
+    "DATE": ["'0001-01-01'", "'1969-12-31'", "'1970-01-01'", "'2026-02-28'", "'9999-12-31'"],
+    "TIMESTAMPTZ": [f"'2026-01-01 12:00:00{zone}'" for zone in ("+09", "+01", "+00", "-01", "-09")],
+}
+
+
+@pytest.mark.parametrize("ty", ASCENDING)
+def test_a_rule_takes_the_rows_that_its_condition_finds(tiers, ty):
+    db, values = tiers[0], ASCENDING[ty]
+    db.sql(f"CREATE TABLE typed (k {ty}, n INT, PRIMARY KEY (k, n))")
+    db.sql(f"INSERT INTO typed VALUES {', '.join(f'({value}, {n})' for n, value in enumerate(values))}")
+    for condition, taken in [("k IN ({1}, {4})", [1, 4]), ("k > {1} AND k <= {3}", [2, 3])]:
+        db.sql(f"ALTER TABLE typed ADD RULE r WHERE {condition.format(*values)} IN TIER eu{WAIT}")
+        assert sorted(row[1] for instance in tiers[2:] for row in stored(instance, "typed")) == taken
+        for n, value in enumerate(values):
+            assert db.sql(f"SELECT n FROM typed WHERE k = {value} AND n = {n}") == [[n]]
+            for sign, meets in [("=", [n]), ("<", range(n)), (">=", range(n, len(values)))]:
+                assert db.sql(f"SELECT n FROM typed WHERE k {sign} {value} ORDER BY n") == [[n] for n in meets]
+        db.sql(f"ALTER TABLE typed DROP RULE r{WAIT}")
+    db.sql("DROP TABLE typed")
+
+
+def test_tasks_go_with_their_table_and_not_with_its_name(tiers):
+    db = tiers[0]
+    deploy(db, "n", "function role.tasks.read(tx) return tx.get('renamed', tx.key).rows[1][2] end")
+    db.sql("CREATE TABLE n (id INT PRIMARY KEY, v INT) DISTRIBUTED BY (id) IN TIER eu")
+    db.sql("INSERT INTO n VALUES (1, 7)")
+    task = submit(db, "n.read", 1, table="n", delay=999)
+    db.sql("ALTER TABLE n RENAME TO renamed")
+    db.sql("CREATE TABLE n (id INT PRIMARY KEY)")
+    db.sql(f"ALTER TABLE n SET TIER eu{WAIT}")
+    db.sql(f"ALTER TABLE renamed SET TIER default{WAIT}")
+    db.call("task.retry", task)
+    assert ended(db, task)["result"] == 7
+    db.sql("DROP TABLE n")
+    db.sql("DROP TABLE renamed")
+
+
 BAD = [
     ("ALTER TABLE k ADD RULE x WHERE v = 1 IN TIER eu", "INVALID_STATEMENT", '"v" is not in the sharding key'),
     ("ALTER TABLE k ADD RULE x WHERE id BETWEEN 9 AND 20 IN TIER eu", "INVALID_STATEMENT", 'overlaps rule "low"'),
@@ -253,6 +300,13 @@ def test_rows_of_a_rule_go_nowhere_else_when_its_tier_is_down_or_full(workshop):
     wait_until(lambda: db.state_of(inside) == "Offline", "the tier to be down")
     assert 'rule "plus"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [1, ""], {"timeout": 0.3})
     assert 'rule "plus"' in refusal("TIMEOUT", db.call, "sql", "INSERT INTO t VALUES (1, '')", [], {"timeout": 0.3})
+    for text in [
+        "BEGIN; INSERT INTO t VALUES (1, ''); COMMIT",
+        "INSERT INTO t SELECT 1, ''",
+        "UPDATE t SET body = '' WHERE id > 5",
+    ]:
+        with pytest.raises(tarantool.error.DatabaseError, match='rule "plus"'):
+            db.call("sql", text, [], {"timeout": 1})
     db.sql("INSERT INTO t VALUES (-1, '')")
     assert db.sql("SELECT * FROM t WHERE id < 0") == stored(db, "t") == [[-1, ""]]
     inside.start()
@@ -271,7 +325,7 @@ def test_a_cluster_goes_on_without_whole_tiers_that_had_the_majority(workshop):
     db.sql(f"ALTER TABLE t ADD RULE high WHERE id > 50 IN TIER eu{WAIT}")
     db.call("balance", "off")
     db.sql("ALTER TABLE t DROP RULE high")
-    assert 5000 < db.call("plan")["bytes"] < 6000
+    assert 7000 < db.call("plan")["bytes"] < 7500
     wait_until(lambda: all(i["voter"] for i in db.status()["instances"]), "five voters")
     for instance in lost:
         instance.kill()

@@ -181,9 +181,10 @@ impl State {
     fn check_no_other_change(&self) -> Result<()> {
         if let Some(other) = &self.placement.relocation {
             let error = Error::new(Code::InUse, format!("{} is still under way", other.statement));
-            return Err(error.with_hint(
-                "wait until `picodata status` does not list it, or end it with ALTER TABLE ... CANCEL MOVE",
-            ));
+            return Err(error.with_hint(match other.is_undecided() {
+                true => "wait until `picodata status` does not list it, or end it with ALTER TABLE ... CANCEL MOVE",
+                false => "its leftovers are being deleted; `picodata status` says what that waits for",
+            }));
         }
         // The receipts of a migration lie in the buckets that it has changed.
         if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.script().is_some()) {
@@ -211,7 +212,9 @@ impl State {
             TieringChange::AddRule { name, column, values, tier } => {
                 let position = table.require_column(column)?;
                 tiering.part = rule_part(table, tiering, position)?;
-                let values = values.typed(table.columns[position].ty)?;
+                let values = values.typed(table.columns[position].ty);
+                let values = values
+                    .map_err(|error| error.about(format_args!("column \"{column}\" of table \"{}\"", table.name)))?;
                 check_rule(table, tiering, name, &values)?;
                 tiering.rules.push(Rule { name: name.clone(), values, buckets: self.ready_tier(tier)?.buckets() });
                 Ok((rest, tier.clone()))

@@ -136,7 +136,9 @@ impl Schema {
         }
         if table.is_relocating() {
             let error = Error::new(Code::InUse, format!("rows of table \"{name}\" are moving to another tier"));
-            return Err(error.with_hint("wait for that, or end it with ALTER TABLE ... CANCEL MOVE"));
+            return Err(
+                error.with_hint("wait until `picodata status` does not list the move; CANCEL MOVE ends it sooner")
+            );
         }
         Ok(table)
     }

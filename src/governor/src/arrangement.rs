@@ -7,7 +7,7 @@
 //! A member is only ever exchanged through a spare: that joins first, and the replicaset then gives up the member that it
 //! can do best without, which may go on to relieve a second replicaset in the same way.
 
-use crate::{FILL_PERCENT, View};
+use crate::{View, fill_limit};
 use catalog::{Instance, InstanceState, Replicaset, Tier};
 use model::ReplicasetName;
 use std::cmp::Reverse;
@@ -142,7 +142,7 @@ impl<'a> Arrangement<'a> {
     fn has_room(&self, instance: &Instance, group: &Group<'_>) -> bool {
         let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |census| census.used_bytes);
         let is_no_smaller = || instance.memory_bytes >= self.view.state.topology.memory_of(&group.replicaset.name);
-        instance.memory_bytes.is_none_or(|bytes| bytes / 100 * FILL_PERCENT > used) || is_no_smaller()
+        instance.memory_bytes.is_none_or(|bytes| fill_limit(bytes) > used) || is_no_smaller()
     }
 
     /// A member that a replicaset does not need. `may_go_on`: no other is in want of it.

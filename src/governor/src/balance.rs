@@ -12,12 +12,20 @@ use std::collections::BTreeMap;
 
 /// The share of `memtx_memory` up to which moves fill a replicaset.
 pub const FILL_PERCENT: u64 = 85;
+/// Tarantool gives memory to rows or to indexes in blocks of this size, so about one is of no use to rows.
+const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by as much as one in so many.
 const ROUNDING: u64 = 20;
 /// A move ends with the piece that brings it to this size.
 const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
 const ROUNDS_MAX: usize = 8;
+
+/// The bytes of this much `memtx_memory` that moves may fill. A small instance refuses writes well below `FILL_PERCENT`, so it
+/// keeps a block and an eighth free.
+pub fn fill_limit(memory_bytes: u64) -> u64 {
+    (memory_bytes / 100 * FILL_PERCENT).min((memory_bytes / 8 * 7).saturating_sub(BLOCK_BYTES))
+}
 
 pub struct Balance<'a> {
     view: &'a View<'a>,
@@ -44,7 +52,7 @@ impl<'a> Balance<'a> {
             let name = &replicaset.name;
             let other_bytes =
                 view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
-            let room = state.topology.memory_of(name).map_or(u64::MAX, |bytes| bytes / 100 * FILL_PERCENT);
+            let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
             let is_able = view.live_master(name).is_some() && is_measured && !state.is_relocating(&tier.name, name);
             Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING)), is_able }
         };

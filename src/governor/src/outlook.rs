@@ -7,6 +7,7 @@ use crate::rules::{expulsion, seating};
 use catalog::relocation::Phase;
 use catalog::{Instance, InstanceState, Relocation, Setting, Tier};
 use model::ReplicasetName;
+use model::error::nearest;
 use serde::{Deserialize, Serialize};
 use sharding::MovePhase;
 use sharding::fullness::{BEGIN, Scales};
@@ -103,13 +104,12 @@ impl Outlook {
                     .chain(moves.map(|record| &record.to));
                 (pause(view).or_else(|| trouble(view, parties)), statement.clone())
             }
-            Phase::Switched => {
-                (trouble(view, state.awaited(relocation)), format!("{statement}: the old copies are being deleted"))
+            Phase::Switched | Phase::Cancelled => {
+                let outcome = if relocation.phase == Phase::Switched { "done" } else { "cancelled" };
+                let why = format!("{statement} is {outcome}, and the copies that are left are being deleted");
+                let hint = "if it is lost for good, see `picodata recover`";
+                (trouble(view, state.awaited(relocation)).map(|trouble| format!("{why}, but {trouble}; {hint}")), why)
             }
-            Phase::Cancelled => (
-                trouble(view, state.awaited(relocation)),
-                format!("{statement} is cancelled: the copies are being deleted"),
-            ),
         };
         self.wish(
             format!("{} to tier {}", list(&relocation.tables), list(&relocation.to)),
@@ -207,11 +207,18 @@ impl Outlook {
         {
             return self.wish(format!("tier {}", tier.name), 0, Err(error.message));
         }
+        if let Some(why) = misspelt_domain(view, tier) {
+            self.wish(format!("spread {}", tier.name), 0, Err(why));
+        }
         let is_at_rest = arrangement.is_at_rest();
         let (wishes, mut spares) = (self.work.len(), arrangement.spares().count());
         for group in arrangement.groups.iter().filter(|group| group.has_rows) {
             let name = &group.replicaset.name;
             if let Some(why) = copies(&arrangement, group, tier) {
+                let min = state.min_in_sync(group.replicaset);
+                let stops = |why| format!("{why}; writes wait until {min} are in sync");
+                let is_stopped = min > 1 && group.replicaset.in_sync.len() < min;
+                let why = if is_stopped { why.map(stops).map_err(stops) } else { why };
                 let (bytes, buckets) = balance.map_or((0, None), |of| (of.bytes_at(name), Some(of.map.count_of(name))));
                 let new = arrangement.factor.saturating_sub(group.crew.len()).min(spares);
                 spares -= new;
@@ -248,6 +255,15 @@ impl Outlook {
             self.wish(format!("arrange {}", tier.name), 0, why);
         }
     }
+}
+
+/// A name in `apart` that no instance of the tier has, while some have one like it.
+fn misspelt_domain(view: &View<'_>, tier: &Tier) -> Option<String> {
+    let known = || view.state.topology.instances_of(&tier.name).flat_map(|one| one.failure_domain.keys());
+    tier.policy.apart.iter().filter(|name| !known().any(|known| known == *name)).find_map(|name| {
+        let near = nearest(name, known().map(String::as_str))?;
+        Some(format!("no instance has the failure domain {name} of `apart` (the nearest is {near})"))
+    })
 }
 
 /// What instances without rows are doing.

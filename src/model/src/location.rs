@@ -1,7 +1,8 @@
 //! In which tiers the rows of a table live, and the statements that change tiers and rules.
 
 use crate::ids::{BucketId, TierName};
-use crate::{Code, ColumnType, Error, Result, Value, text};
+use crate::temporal::MICROS_PER_DAY;
+use crate::{Code, ColumnType, Comparand, Error, Result, Value, text};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
@@ -73,16 +74,19 @@ impl ValueSet {
 
     /// The set as a column of this type holds it.
     ///
-    /// Errors: `WrongType`, `ValueOutOfRange`; `InvalidStatement` for NULL, a number that would be rounded, or an empty
+    /// Errors: `WrongType`, `ValueOutOfRange`; `InvalidStatement` for NULL, a value that would be rounded, or an empty
     /// range.
     pub fn typed(&self, ty: ColumnType) -> Result<Self> {
         let invalid = |message| Error::new(Code::InvalidStatement, message);
         let typed = |given: &Value| {
             let value = text::assigned(given.clone(), ty)?;
-            let is_rounded = matches!(
-                (given, &value),
-                (Value::Decimal(_) | Value::Double(_), Value::Integer(_) | Value::Decimal(_))
-            ) && compare(given, &value).is_ne();
+            let is_rounded = match (given, &value) {
+                (Value::Decimal(_) | Value::Double(_), _) | (Value::Text(_), Value::Decimal(_)) => {
+                    Comparand::new(given.clone(), ty)?.side.is_ne()
+                }
+                (Value::Timestamp(at) | Value::TimestampTz(at), Value::Date(_)) => at % MICROS_PER_DAY != 0,
+                _ => false,
+            };
             if value.is_null() || is_rounded {
                 Err(invalid(format!("no key of type {ty} is {given}")))
             } else {
@@ -278,6 +282,18 @@ mod tests {
         let ranges = (bound(), bound()).prop_map(|(lower, upper)| ValueSet::Range(lower, upper));
         prop_oneof![ranges, proptest::collection::vec(value(), 1..4).prop_map(ValueSet::List)]
             .prop_filter_map("empty", |set| set.typed(ColumnType::BigInt).ok())
+    }
+
+    #[test]
+    fn a_value_that_its_column_would_round_is_no_key() {
+        let is_key = |value, ty| ValueSet::List(vec![value]).typed(ty).is_ok();
+        let cents = ColumnType::Decimal { precision: 9, scale: 2 };
+        assert!(
+            is_key(Value::Timestamp(MICROS_PER_DAY), ColumnType::Date)
+                && !is_key(Value::Timestamp(1), ColumnType::Date)
+        );
+        assert!(is_key(Value::Double(0.5), ColumnType::Real) && !is_key(Value::Double(0.1), ColumnType::Real));
+        assert!(is_key(Value::Text("1.50".into()), cents) && !is_key(Value::Text("1.505".into()), cents));
     }
 
     proptest! {

@@ -2,7 +2,7 @@
 
 use crate::conversion::Rewrites;
 use crate::error::{Code, Error, Result, nearest};
-use crate::ids::{TableId, TierName};
+use crate::ids::{BucketId, TableId, TierName};
 use crate::location::Location;
 use crate::program::{Program, Step, Surroundings};
 use crate::sequence::Sequence;
@@ -248,6 +248,21 @@ impl Table {
         }
     }
 
+    /// Says which rules keep the rows of a bucket in a tier that does not take them.
+    pub fn explain(&self, bucket: BucketId, mut error: Error) -> Error {
+        let rules = self.location.present.iter().flat_map(|tiering| &tiering.rules);
+        let rules: Vec<_> = rules.filter(|rule| rule.buckets.contains(bucket)).collect();
+        let is_about_tier = matches!(
+            error.code,
+            Code::Timeout | Code::Storage | Code::NoMaster | Code::Unreachable | Code::TooFewInSync | Code::Unknown
+        );
+        if let Some(rule) = rules.first().filter(|_| is_about_tier) {
+            let names: Vec<String> = rules.iter().map(|rule| format!("\"{}\"", rule.name)).collect();
+            error.message += &format!("; rule {} keeps the rows in tier \"{}\"", names.join(" or "), rule.buckets.tier);
+        }
+        error
+    }
+
     /// Whether equal keys of both tables come to the same tier.
     pub fn is_tiered_like(&self, other: &Table) -> bool {
         match (&self.location.present, &other.location.present) {
@@ -258,7 +273,10 @@ impl Table {
 
     /// Whether equal keys of both tables have the same hash.
     pub fn is_keyed_like(&self, other: &Table) -> bool {
-        let is_alike = |(a, b): (&usize, &usize)| self.columns[*a].ty.hashes_like(other.columns[*b].ty);
+        let is_alike = |(a, b): (&usize, &usize)| {
+            let (own, its) = (self.columns[*a].ty, other.columns[*b].ty);
+            own == its || own.hashes_like(its)
+        };
         let keys = self.sharding_key().zip(other.sharding_key());
         keys.is_some_and(|(own, its)| own.len() == its.len() && own.iter().zip(its).all(is_alike))
     }

@@ -25,6 +25,8 @@ pub const DOOR: &str = "picodata.peer.report";
 
 /// The longest that an answer waits for news.
 pub const PING_MS: u64 = 100;
+/// A replica without memory tries again each second, and looks well during the attempt.
+const LACK_MS: u64 = 2_000;
 
 /// The governor's `Observed`, as it travels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +89,8 @@ struct Link {
     downstream: bool,
     /// The error that ended following the member for good.
     failure: Option<String>,
+    /// Whether the member's next row found no memory here.
+    lacks_memory: bool,
 }
 
 /// The state of replication by the members' UUIDs.
@@ -122,6 +126,9 @@ pub fn report(node: &Node) -> Result<Report> {
     let stray = history::is_stray();
     if let Some(master) = master.filter(|_| !is_master).and_then(|master| topology.instances.get(master)) {
         let link = links.get(&master.uuid);
+        if link.is_some_and(|link| link.lacks_memory) {
+            facts.lacks_memory_until.set(Deadline::after_ms(LACK_MS));
+        }
         history::saw_link(link.is_some_and(|link| link.upstream), link.and_then(|link| link.failure.as_deref()));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !stray;

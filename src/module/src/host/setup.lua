@@ -377,6 +377,8 @@ function setup.links()
             upstream = member.upstream ~= nil and member.upstream.status == 'follow',
             downstream = member.downstream ~= nil and member.downstream.status == 'follow',
             failure = member.upstream and failure_of(member.upstream),
+            lacks_memory = member.upstream ~= nil and member.upstream.status ~= 'follow'
+                and tostring(member.upstream.message):find('Failed to allocate', 1, true) ~= nil,
         }
     end
     return links
@@ -421,6 +423,11 @@ function setup.tuple_bytes(space_ids)
     local bytes = 0
     for _, id in ipairs(space_ids) do bytes = bytes + box.space[id]:bsize() end
     return bytes
+end
+
+--- Whether vinyl may be writing its memory to disk.
+function setup.is_dumping()
+    return box.info.gc().checkpoint_is_in_progress or box.stat.vinyl().scheduler.tasks_inprogress > 0
 end
 
 --- Free places of tuples, as pairs of their size and how many bytes of them there are.

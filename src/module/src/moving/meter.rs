@@ -8,6 +8,7 @@ use super::{relocation, troubles};
 use crate::host::{Call, Deadline, Due, clock, fiber, random, setup};
 use crate::local::{folder, memory, restart};
 use crate::node::Node;
+use crate::replication::history;
 use crate::storage::{self, Storage};
 use catalog::State;
 use crud::Layout;
@@ -120,7 +121,8 @@ fn compact(value: &impl serde::Serialize) -> Result<Vec<u8>> {
     rmp_serde::to_vec(value).map_err(|error| Error::internal(format!("sizes can not be encoded: {error}")))
 }
 
-fn overhead(layout: &Layout) -> u64 {
+/// What a row of this table takes beside its fields.
+pub(super) fn overhead(layout: &Layout) -> u64 {
     TUPLE_BYTES + ENTRY_BYTES * (1 + layout.table.indexes.len() as u64)
 }
 
@@ -188,7 +190,12 @@ impl Meter {
         })
     }
 
-    /// Measures one cell; false when none is due.
+    /// Tarantool 2.6 can crash when a dump of vinyl ends during a read from disk, and building an index dumps.
+    fn may_dump(&self) -> Result<bool> {
+        Ok(self.node.state().schema.pending.is_some() || decode(&setup::call("is_dumping", &[0x90])?)?)
+    }
+
+    /// Measures one cell; false when none is due, or it has to wait.
     fn measure_next(&self) -> Result<bool> {
         let (tables, grid, (cell, is_unknown)) = {
             let Figures { tables, tally, .. } = &mut *self.figures.borrow_mut();
@@ -204,6 +211,9 @@ impl Meter {
             let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, BucketRange { first, last }), true);
             let bytes = if is_on_disk(layout) { &mut size.disk } else { &mut size.memory };
             while has_more {
+                if is_on_disk(layout) && self.may_dump()? {
+                    return Ok(false);
+                }
                 let began_ns = clock::precise_ns();
                 has_more = sweep.next(layout, |tuple| {
                     *bytes += u64::from(is_here(crud::row::bucket_of_stored(tuple)?))
@@ -235,6 +245,11 @@ impl Meter {
         let master = &state.topology.replicaset(&state.topology.instance(&self.node.me.name)?.replicaset)?.master;
         if let Some(master) = master.as_ref().filter(|master| state.has_tiers() && **master != self.node.me.name) {
             let census = ask(self.node, master, 0)?;
+            // The master's log still has the rows that it has deleted since.
+            let fits = census.used_bytes < governor::fill_limit(self.node.config.memtx_memory_bytes);
+            if fits && !self.node.facts.lacks_memory_until.get().has_passed() {
+                history::give_up(self.node, "its log needs more memory than its present rows".into())?;
+            }
             let mut figures = self.figures.borrow_mut();
             figures.tally.adopt(&census.readings);
             figures.bytes = None;

@@ -1,6 +1,6 @@
 //! What is known of this instance here and nowhere else, until its reports tell the Raft leader.
 
-use crate::host::Event;
+use crate::host::{Deadline, Event};
 use catalog::SchemaId;
 use model::Result;
 use replication::Kept;
@@ -35,6 +35,8 @@ pub struct Facts {
     /// What was last found of Tarantool's schema here.
     pub inspection: RefCell<Option<Inspection>>,
     pub fenced: RefCell<Option<(u64, Kept)>>,
+    /// Until when it counts as a replica that has no memory for its master's rows.
+    pub lacks_memory_until: Cell<Deadline>,
     /// Fires when any of these facts changed.
     pub changed: Event,
 }
@@ -51,6 +53,7 @@ impl Facts {
             conformed: Cell::new((0, 0)),
             inspection: RefCell::new(None),
             fenced: RefCell::new(None),
+            lacks_memory_until: Cell::new(Deadline::after_ms(0)),
             changed: Event::new()?,
         })
     }

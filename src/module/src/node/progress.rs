@@ -124,6 +124,9 @@ fn error(node: &Node) -> Option<String> {
     if let Err(error) = node.raft.check_running() {
         return Some(error.to_string());
     }
+    if !node.facts.lacks_memory_until.get().has_passed() {
+        return Some("its memtx_memory has no room for its master's rows; delete rows, or give it more".into());
+    }
     let still_s = node.raft.stands_still_s();
     if still_s >= SLOW_S {
         return Some(format!("it has been at the entry after {} for {still_s:.0} s", node.raft.applied()));

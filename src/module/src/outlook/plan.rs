@@ -6,7 +6,7 @@ use crate::moving::relocation::estimate;
 use crate::node::Node;
 use catalog::{Op, Relocation, Setting, State};
 use governor::outlook::{Shipment, Work};
-use model::{Code, Error, ReplicasetName, Result, TierName};
+use model::{Code, Engine, Error, ReplicasetName, Result, TierName};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
@@ -44,8 +44,13 @@ impl Plan {
         let (mut outlook, measured) = super::ask(node, op, deadline)?;
         let state = node.state();
         let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
+        let mut warnings = Vec::new();
         match after.placement.relocation.as_ref().filter(|relocation| relocation.is_undecided()) {
-            Some(_) if state.placement.relocation.is_none() => outlook.moves.extend(leavers(node, &after, deadline)?),
+            Some(_) if state.placement.relocation.is_none() => {
+                let shipments = leavers(node, &after, deadline)?;
+                warnings.extend(shortages(&after, &shipments));
+                outlook.moves.extend(shipments);
+            }
             Some(relocation) => outlook.moves.push(rest_of(node, &after, relocation, &outlook.work, deadline)),
             None => {}
         }
@@ -64,7 +69,7 @@ impl Plan {
         };
         let work = outlook.work.iter().map(|work| format!("{}: {}", work.name, work.why));
         let reasons: Vec<String> =
-            work.chain(outlook.reasons.into_iter().filter(|_| outlook.moves.is_empty())).collect();
+            work.chain(outlook.reasons.into_iter().filter(|_| outlook.moves.is_empty())).chain(warnings).collect();
         let overflow = outlook
             .overflow
             .iter()
@@ -93,6 +98,22 @@ fn rest_of(node: &'static Node, state: &State, relocation: &Relocation, work: &[
         None => leavers(node, state, deadline).into_iter().flatten().map(|shipment| shipment.bytes).sum(),
     };
     Shipment { from: named(&relocation.from), to: named(&relocation.to), buckets: None, bytes }
+}
+
+/// The destinations at which the relocation in this catalog would get stuck. Nothing is said if some rows go to disk.
+fn shortages(state: &State, shipments: &[Shipment]) -> Vec<String> {
+    if state.schema.public_tables().any(|table| table.is_relocating() && table.engine == Engine::Vinyl) {
+        return Vec::new();
+    }
+    let known = super::bulletin(state).bytes;
+    let shortage = |name: &ReplicasetName| {
+        let used = known.get(name).map_or(0, |(used, _)| *used);
+        let room = governor::fill_limit(state.topology.memory_of(name)?).saturating_sub(used);
+        let coming = shipments.iter().filter(|one| one.to == name.as_str()).map(|one| one.bytes).sum();
+        let warning = || format!("warning: {name} has room for {} of {}; the move would wait", mib(room), mib(coming));
+        (coming > room).then(warning)
+    };
+    state.topology.replicasets.keys().filter_map(shortage).collect()
 }
 
 /// What the relocation in this catalog would send.

@@ -24,7 +24,7 @@ use sql::front::routine::Given;
 use sql::front::statement::PlacementStatement;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The pause before a statement is tried again, at first and at most.
 const PAUSE_FIRST_MS: u64 = 2;
@@ -233,7 +233,7 @@ impl Cluster for ModuleCluster {
         }
         let (table, once) = (Arc::clone(table), self.once.clone());
         bridge::on_tx_fiber(move || {
-            let (router, deadline) = (router::get()?, Deadline::at(deadline));
+            let (router, deadline) = (router::get()?, shortly_before(deadline));
             match once {
                 Some(once) if !table.is_global() => router.write_once(&table, &changes, once.receipt, deadline),
                 once => {
@@ -270,7 +270,7 @@ impl Cluster for ModuleCluster {
     }
 
     async fn transaction(&self, operations: Vec<Operation>, deadline: Instant) -> Result<Vec<u8>> {
-        bridge::on_tx_fiber(move || router::get()?.transaction(operations, Deadline::at(deadline))).await
+        bridge::on_tx_fiber(move || router::get()?.transaction(operations, shortly_before(deadline))).await
     }
 
     async fn submit(
@@ -319,6 +319,12 @@ impl Cluster for ModuleCluster {
     async fn catch_up(&self, deadline: Instant) -> Result<()> {
         bridge::on_tx_fiber(move || node::get()?.catch_up(Deadline::at(deadline))).await
     }
+}
+
+/// A write gives up a moment before its statement does, so that the error says what it has waited for.
+fn shortly_before(deadline: Instant) -> Deadline {
+    let margin = (deadline.saturating_duration_since(Instant::now()) / 10).min(Duration::from_millis(100));
+    Deadline::at(deadline - margin)
 }
 
 /// Errors: `Unsupported` for rows that would get other keys, in buckets without a receipt, if a migration ran again.

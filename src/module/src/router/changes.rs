@@ -145,7 +145,7 @@ impl Router {
 }
 
 fn explained(route: &TableRoute, changes: &[Encoded], error: Error) -> Error {
-    route.explain(changes.first().map_or(0, |(bucket, _)| *bucket), error)
+    route.layout.table.explain(changes.first().map_or(0, |(bucket, _)| *bucket), error)
 }
 
 /// Sends one replicaset its changes; returns how many rows changed.

@@ -56,7 +56,7 @@ impl Router {
             Some(target) => self.attempt(request, target),
             None => self.attempt_anew(request).map_err(Failure::NotSent)?,
         });
-        reply.map_err(|error| request.route.explain(request.bucket, error))
+        reply.map_err(|error| request.route.layout.table.explain(request.bucket, error))
     }
 
     /// An attempt by the present catalog. Errors: why there can be none.

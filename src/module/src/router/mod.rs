@@ -84,21 +84,6 @@ impl TableRoute {
     pub fn has_switched_since(&self, then: &Table) -> bool {
         then.version < self.layout.table.location.switched
     }
-
-    /// Says which rules keep the rows of a bucket in a tier that does not take them.
-    pub fn explain(&self, bucket: BucketId, mut error: Error) -> Error {
-        let rules = self.layout.table.location.present.iter().flat_map(|tiering| &tiering.rules);
-        let rules: Vec<_> = rules.filter(|rule| rule.buckets.contains(bucket)).collect();
-        let is_about_tier = matches!(
-            error.code,
-            Code::Timeout | Code::Storage | Code::NoMaster | Code::Unreachable | Code::TooFewInSync | Code::Unknown
-        );
-        if let Some(rule) = rules.first().filter(|_| is_about_tier) {
-            let names: Vec<String> = rules.iter().map(|rule| format!("\"{}\"", rule.name)).collect();
-            error.message += &format!("; rule {} keeps the row in tier \"{}\"", names.join(" or "), rule.buckets.tier);
-        }
-        error
-    }
 }
 
 /// One version of the catalog, ready for look-ups.

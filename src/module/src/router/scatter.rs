@@ -84,7 +84,7 @@ impl Router {
         if let Ok(route) = self.snapshot().table_by_id(rows.layout.table.id) {
             failures
                 .iter_mut()
-                .for_each(|one| one.error = route.explain(rows.places[one.position].1, one.error.clone()));
+                .for_each(|one| one.error = route.layout.table.explain(rows.places[one.position].1, one.error.clone()));
         }
         failures.sort_by_key(|failure| failure.position);
         failures

@@ -27,14 +27,18 @@ impl Router {
     pub fn transaction(&'static self, operations: Vec<Operation>, deadline: Deadline) -> Result<Vec<u8>> {
         let operation = joined(&operations);
         let durability = operations.iter().map(|op| op.table.durability).max().unwrap_or_default();
-        self.patiently(deadline, true, || {
+        let answer = self.patiently(deadline, true, || {
             let target = self.only_target(&operations).map_err(Failure::NotSent)?;
             let answer = operate_at(&target, &operation, durability, deadline)?;
             match wire::read_answer(&mut Reader::new(&answer)).map_err(Failure::NoAnswer)? {
                 Answer::Done(done) => Ok(done.first.unwrap_or(&[0x90]).to_vec()),
                 Answer::Refused(error, version) => Err(Failure::Refused(error, version)),
             }
-        })
+        });
+        match operations.iter().find(|op| !op.table.is_global()) {
+            Some(op) => answer.map_err(|error| op.table.explain(op.bucket, error)),
+            None => answer,
+        }
     }
 
     /// The replicaset that owns the buckets of all operations.

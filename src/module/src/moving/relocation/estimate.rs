@@ -1,6 +1,7 @@
 //! `picodata.peer.leavers`: how much a relocation would send from here, for a dry run. It reads the tables.
 
 use crate::host::{Call, Deadline, fiber};
+use crate::moving::meter;
 use crate::moving::sweep::{ALL_BUCKETS, Sweep};
 use crate::node;
 use crate::storage;
@@ -16,7 +17,7 @@ pub const DOOR: &str = "picodata.peer.leavers";
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let (tierings, timeout_ms): (Vec<(TableId, Tiering)>, u64) = decode(call.args())?;
     let (state, storage, deadline) = (node::get()?.state(), storage::get()?, Deadline::after_ms(timeout_ms));
-    let (tables, mut bytes) = (storage.tables(), BTreeMap::<&ReplicasetName, usize>::new());
+    let (tables, mut bytes) = (storage.tables(), BTreeMap::<&ReplicasetName, u64>::new());
     for (table, next) in tierings {
         let layout = tables.get(table).ok_or_else(|| no_such_table(table))?;
         let mut count = |tuple: &[u8]| {
@@ -24,7 +25,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             if let Some(owner) =
                 state.placement.owner(to).filter(|_| from != to && storage.guard.borrow().is_readable(from))
             {
-                *bytes.entry(owner).or_default() += tuple.len();
+                *bytes.entry(owner).or_default() += tuple.len() as u64 + meter::overhead(layout);
             }
             Ok(())
         };

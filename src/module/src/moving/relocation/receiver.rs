@@ -10,7 +10,6 @@ use crate::replication::acks;
 use crate::storage::{self, relocating};
 use catalog::relocation::{Envelope, Gate};
 use crud::batch::no_such_table;
-use governor::FILL_PERCENT;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -79,9 +78,13 @@ fn wipe(node: &Node, envelope: &Envelope, mut sweep: Sweep) -> Result<Option<Swe
 
 fn check_room(node: &Node, envelope: &Envelope) -> Result<()> {
     let quota = node.state().topology.memory_of(&envelope.to.0).unwrap_or(node.config.memtx_memory_bytes);
-    if memory::used()? < quota / 100 * FILL_PERCENT {
+    let limit = governor::fill_limit(quota);
+    if memory::used()? < limit {
         return Ok(());
     }
-    Err(Error::new(Code::Storage, format!("{FILL_PERCENT}% of its memory is in use"))
-        .with_hint("end this with ALTER TABLE ... CANCEL MOVE, add a replicaset to its tier, and begin again"))
+    Err(Error::new(
+        Code::Storage,
+        format!("moves fill {} of its {} MiB, and these are in use", limit >> 20, quota >> 20),
+    )
+    .with_hint("end this with ALTER TABLE ... CANCEL MOVE, add a replicaset to its tier, and begin again"))
 }

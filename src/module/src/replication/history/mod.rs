@@ -230,13 +230,19 @@ fn repair(node: &'static Node) -> Result<()> {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {
-        log::error!("picodata: this instance can not follow its master: {failure}; it rejoins without data");
-        *lineage.stray.borrow_mut() = Some(failure);
-        node.facts.changed.notify_all();
-        return Ok(());
+        return give_up(node, failure);
     }
     log::warn!("picodata: following the master has ended and is begun again: {failure}");
     lineage.work.run(Deadline::NEVER, || follow::again(node))
+}
+
+/// Has this instance rejoin without data, because it can not get through its master's log.
+pub fn give_up(node: &Node, failure: String) -> Result<()> {
+    log::error!("picodata: this instance can not follow its master: {failure}; it rejoins without data");
+    get()?.stray.replace(Some(failure));
+    node.facts.changed.notify_all();
+    wake(node);
+    Ok(())
 }
 
 /// Returns the rows that are here, or refuses when they are not of the replicaset's history.

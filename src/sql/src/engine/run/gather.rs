@@ -6,10 +6,11 @@
 //! the tasks, which cancels the calls.
 
 use crate::cluster::BucketRange;
-use crate::engine::errors::wrap;
+use crate::engine::errors::{translate, wrap};
 use crate::engine::limits::bounds::text_bytes;
 use crate::engine::run::fragment::{fragment_here, plan_bytes};
 use crate::engine::run::frames::{Frame, FrameDecoder, Request, Summary, is_too_hollow, ship, unship};
+use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::{Site, at_site};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -35,6 +36,7 @@ use datafusion::physical_plan::{
     ReplaceChildrenOptions, execute_stream,
 };
 use futures::{StreamExt, TryStreamExt};
+use generics::Tree;
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
@@ -297,7 +299,7 @@ impl Work {
         let remote = self.remote.take();
         let is_local = remote.is_none();
         let summary = match remote {
-            Some(request) => self.run_remote(request, &rows).await?,
+            Some(request) => self.run_remote(request, &rows).await.map_err(|error| self.explained(error))?,
             None => self.run_here(&rows).await?,
         };
         if let Some(summary) = summary {
@@ -305,6 +307,21 @@ impl Work {
             self.runs.lock().unwrap_or_else(PoisonError::into_inner).push(run);
         }
         Ok(())
+    }
+
+    /// Names the rule that keeps the rows of a scan at this target, if one does.
+    fn explained(&self, error: DataFusionError) -> DataFusionError {
+        let mut ruled = None;
+        // The visit can not fail.
+        let _ = self.fragment.apply(&mut |node| {
+            let scan = node.downcast_ref::<ScanExec>().filter(|scan| scan.table.location.present.is_some());
+            ruled = scan.and_then(|scan| Some((scan.table.clone(), self.target.buckets.get(&scan.id)?.first()?.first)));
+            Ok(if ruled.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        });
+        match ruled {
+            Some((table, bucket)) => wrap(table.explain(bucket, translate(error))),
+            None => error,
+        }
     }
 
     /// Runs the fragment in this process; None when the reader went away.

@@ -23,6 +23,7 @@ import dataclasses
 import itertools
 import pathlib
 import random
+import shutil
 import sys
 import tempfile
 import threading
@@ -547,15 +548,28 @@ def main():
     if reason and "partitions" in (options.faults or []):
         parser.error(f"no partitions: {reason}")
     print(f"seed {options.seed}" + (f"; no partitions: {reason}" if reason else ""))
-    with tempfile.TemporaryDirectory(prefix="picodata-chaos-") as folder:
+    with kept_on_failure("picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
         strikes = options.faults or until(options.minutes * 60)
-        report = run(pathlib.Path(folder), strikes, options.seed, not reason, options.heavy, options.tiers)
-    print(report)
+        report = run(folder, strikes, options.seed, not reason, options.heavy, options.tiers)
+        print(report)
+        if report.violations():
+            sys.exit(1)
     if report.acknowledged < FLOOR * (time.monotonic() - began):
         print(f"void: fewer than {FLOOR} operations a second were acknowledged")
         sys.exit(2)
-    sys.exit(1 if report.violations() else 0)
+
+
+@contextlib.contextmanager
+def kept_on_failure(prefix):
+    """A temporary folder that stays, with the logs in it, when the block raises."""
+    folder = tempfile.mkdtemp(prefix=prefix)
+    try:
+        yield pathlib.Path(folder)
+    except BaseException:
+        print(f"the logs are in {folder}", flush=True)
+        raise
+    shutil.rmtree(folder)
 
 
 def until(seconds):

@@ -9,12 +9,10 @@ counted.
 import argparse
 import collections
 import itertools
-import pathlib
-import tempfile
 import time
 
 import network
-from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown, started
+from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown, kept_on_failure, started
 from harness import wait_until
 from programs import CRASH, deploy, order, wait_idle
 
@@ -156,8 +154,8 @@ def main():
     parser.add_argument("--seed", type=int, default=int(time.time()))
     options = parser.parse_args()
     print(f"seed {options.seed}")
-    with tempfile.TemporaryDirectory(prefix="picodata-ledger-") as folder:
-        print(run(pathlib.Path(folder), options.tasks, options.seed, options.rate))
+    with kept_on_failure("picodata-ledger-") as folder:
+        print(run(folder, options.tasks, options.seed, options.rate))
 
 
 if __name__ == "__main__":

@@ -134,3 +134,15 @@ def test_a_master_that_shuts_down_hands_over_first(cluster, with_leader):
     assert writers.end() == []
     assert next(r for r in asked.status()["replicasets"] if r["name"] == name)["master"] == replica.name
     assert master.exit_code() == 0
+
+
+def test_an_old_master_whose_transaction_ends_after_the_change_rejoins_without_it(workshop):
+    cluster = workshop.pairs()
+    name, old, new, asked = cluster.pick()
+    asked.call("switchover", name, new.name)
+    cluster.wait_in_sync()
+    # An index build that began before the change commits in the same way, whenever it is done.
+    old.eval("box.cfg{read_only = false} box.space.t:replace{1, -1, 0} box.cfg{read_only = true}")
+    wait_until(lambda: "discards its data and rejoins" in old.log(), "the row to be noticed")
+    cluster.wait_whole().wait_in_sync()
+    assert old.eval("return box.space.t:len()") == [0]

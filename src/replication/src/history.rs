@@ -94,6 +94,14 @@ impl History {
             })
         })
     }
+
+    /// Rows that a member wrote when it already followed the master of term `seen`. Tarantool lets a transaction commit that
+    /// began before the instance became read-only, and that of an index build can take minutes.
+    pub fn late(&self, seen: u64, member: &Kept) -> Option<Stray> {
+        let cut = self.last().filter(|cut| cut.term == seen && cut.kept.number != member.number)?;
+        let (has, kept) = (member.clock.get(member.number), cut.kept.clock.get(member.number));
+        (has > kept).then_some(Stray::Tail { term: seen, number: member.number, has, kept })
+    }
 }
 
 impl fmt::Display for Stray {
@@ -104,5 +112,21 @@ impl fmt::Display for Stray {
             }
             Stray::TooOld { seen } => write!(f, "it last followed the master of term {seen}, too many terms ago"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_replica_s_own_rows_behind_the_last_cut_are_late() {
+        let rows = |number, first, second| Kept::new(number, [(1, first), (2, second)].into_iter().collect());
+        let mut history = History::default();
+        history.begin(2, rows(2, 7, 0), false);
+        assert_eq!(history.late(2, &rows(1, 8, 5)), Some(Stray::Tail { term: 2, number: 1, has: 8, kept: 7 }));
+        assert_eq!(history.late(2, &rows(1, 7, 5)), None);
+        // The master itself, and a member that has led a later term than this history knows.
+        assert_eq!((history.late(2, &rows(2, 7, 5)), history.late(3, &rows(1, 8, 5))), (None, None));
     }
 }

@@ -129,6 +129,7 @@ pub fn report(node: &Node) -> Result<Report> {
         if link.is_some_and(|link| link.lacks_memory) {
             facts.lacks_memory_until.set(Deadline::after_ms(LACK_MS));
         }
+        history::saw_own_rows(acks::written());
         history::saw_link(link.is_some_and(|link| link.upstream), link.and_then(|link| link.failure.as_deref()));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !stray;

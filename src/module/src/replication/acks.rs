@@ -393,7 +393,7 @@ impl Acks {
 }
 
 /// How many rows this instance has written of its own.
-fn written() -> u64 {
+pub fn written() -> u64 {
     relays::written().unwrap_or_else(|| told_by_lua().get(&0).copied().unwrap_or(u64::MAX))
 }
 

@@ -51,6 +51,8 @@ struct Lineage {
     has_tail: Cell<bool>,
     /// How many instances the catalog knew at its last change.
     members: Cell<usize>,
+    /// How many rows it had written itself at its last report as a replica.
+    own_rows: Cell<u64>,
     /// What the note beside the storage says.
     followed: RefCell<Option<Followed>>,
     /// Changes of which members it follows, one at a time.
@@ -73,6 +75,7 @@ pub fn open(joined_in: u64) -> Result<()> {
         stray: RefCell::new(None),
         has_tail: Cell::new(false),
         members: Cell::new(0),
+        own_rows: Cell::new(0),
         followed: RefCell::new(None),
         work: Exclusive::new("another change of replication")?,
         failure: RefCell::new(None),
@@ -103,6 +106,11 @@ pub fn wake(node: &Node) {
         // Where it waits once the instance has diverged, which may be found before the incarnation is known.
         node.raft.changed.notify_all();
     }
+}
+
+/// How many rows a replica has written itself, seen with each report. More than before have to be looked at.
+pub fn saw_own_rows(count: u64) {
+    get().into_iter().filter(|lineage| lineage.own_rows.replace(count) != count).for_each(|lineage| lineage.due.wake());
 }
 
 /// How the link to the master is, seen with each report: whether it stands, or why it has ended for good.
@@ -253,7 +261,8 @@ fn check(node: &Node) -> Result<Kept> {
     let state = node.state();
     let Some(replicaset) = replicaset(node, &state) else { return Ok(kept) };
     let is_master = replicaset.master.as_ref() == Some(&node.me.name);
-    let stray = replicaset.history.stray(get()?.seen.get(), &kept.clock);
+    let (history, seen) = (&replicaset.history, get()?.seen.get());
+    let stray = history.stray(seen, &kept.clock).or_else(|| history.late(seen, &kept));
     match stray.filter(|_| !is_master) {
         None => Ok(kept),
         Some(stray) => {

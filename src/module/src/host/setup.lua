@@ -24,6 +24,8 @@ ffi.cdef [[
 ]]
 local SQL_LIMIT_SQL_LENGTH = 1
 local CHECKPOINT_PAUSE_S = 1
+--- The log may always grow this much between two snapshots.
+local LOG_BYTES_MIN = 32 * 2 ^ 20
 
 --- Whether the storage is open: until then Tarantool keeps a function in the place of its options.
 function setup.is_open()
@@ -68,17 +70,68 @@ local function wake_index_builds()
     end
 end
 
---- Wakes index builds after each checkpoint, of whose end Tarantool does not tell.
+local function last_checkpoint()
+    local checkpoints = box.info.gc().checkpoints
+    return tonumber(checkpoints[#checkpoints].signature)
+end
+
+local function snapshot_path(signature)
+    return fio.pathjoin(box.cfg.memtx_dir, ('%020d.snap'):format(signature))
+end
+
+local function file_bytes(path)
+    local stat = fio.stat(path)
+    return stat and stat.size or 0
+end
+
+--- The bytes of the log that a start reads after the last snapshot.
+local function log_bytes_to_replay()
+    local signature, bytes = last_checkpoint(), 0
+    for _, name in ipairs(fio.listdir(box.cfg.wal_dir)) do
+        if (tonumber(name:match('^(%d+)%.xlog$')) or -1) >= signature then
+            bytes = bytes + file_bytes(fio.pathjoin(box.cfg.wal_dir, name))
+        end
+    end
+    return bytes
+end
+
+--- `checkpoint_wal_threshold` as this module left it; another value is the operator's, and stays.
+local own_threshold
+
+--- Has the next snapshot made when the log is as large as the last one: that bounds the time of a start, and about
+--- doubles what is written.
+local function bound_log()
+    local threshold = math.max(file_bytes(snapshot_path(last_checkpoint())), LOG_BYTES_MIN)
+    if box.cfg.checkpoint_wal_threshold == own_threshold and threshold ~= own_threshold then
+        own_threshold = threshold
+        box.cfg({checkpoint_wal_threshold = threshold})
+    end
+end
+
+--- Does what is due after each checkpoint, of whose end Tarantool does not tell.
 local function watch_checkpoints()
-    local was_underway, last
+    local was_underway, last = true, last_checkpoint()
     while true do
-        local gc = box.info.gc()
-        local signature = gc.checkpoints[#gc.checkpoints].signature
-        if (was_underway or signature ~= last) and not gc.checkpoint_is_in_progress and uses_vinyl() then
+        local is_underway, signature = box.info.gc().checkpoint_is_in_progress, last_checkpoint()
+        if (was_underway or signature ~= last) and not is_underway and uses_vinyl() then
             wake_index_builds()
         end
-        was_underway, last = gc.checkpoint_is_in_progress, signature
+        if signature ~= last then
+            -- box.cfg may have to wait for a change of replication, and that for an index build.
+            fiber.new(bound_log)
+        end
+        was_underway, last = is_underway, signature
         fiber.sleep(CHECKPOINT_PAUSE_S)
+    end
+end
+
+local function start_checkpoints()
+    own_threshold = box.cfg.checkpoint_wal_threshold
+    bound_log()
+    fiber.new(watch_checkpoints):name('pico_checkpoints')
+    -- Tarantool before 2.11.7 counts the log from 0 at each start, so restarts would let it grow without end.
+    if log_bytes_to_replay() > own_threshold / 2 then
+        fiber.new(box.snapshot):name('pico_snapshot')
     end
 end
 
@@ -143,7 +196,7 @@ function setup.open(options)
     end
     ask_newer_versions(options)
     box.cfg(options)
-    fiber.new(watch_checkpoints):name('pico_checkpoints')
+    start_checkpoints()
     -- No client is connected yet.
     if box.iproto ~= nil and box.iproto.override ~= nil then
         answer_sql()
@@ -481,9 +534,7 @@ function setup.copy()
     if uses_vinyl() then
         return {true, keep_copy()}
     end
-    local checkpoints = box.info.gc().checkpoints
-    local name = ('%020d.snap'):format(tonumber(checkpoints[#checkpoints].signature))
-    return {false, {fio.pathjoin(box.cfg.memtx_dir, name)}}
+    return {false, {snapshot_path(last_checkpoint())}}
 end
 
 --- The same for a backup: all files are kept until `release_copy`. Returns their paths.

@@ -76,7 +76,7 @@ fn number(text: &str) -> Result<Value> {
         (Ok(integer), ..) => Value::Integer(integer),
         (_, Some(double), Ok(decimal)) if is_exact(double, decimal) => Value::Double(double),
         (.., Ok(decimal)) => Value::Decimal(decimal),
-        (_, Some(double), _) if digits() <= DOUBLE_DIGITS_MAX => Value::Double(double),
+        (_, Some(double), _) if digits() <= if double == 0.0 { 0 } else { DOUBLE_DIGITS_MAX } => Value::Double(double),
         _ => {
             let error = Error::new(Code::ValueOutOfRange, "a number in the JSON fits neither a double nor a decimal");
             return Err(error.with_hint("put it in quotes"));
@@ -170,6 +170,8 @@ mod tests {
         assert_eq!(Reader::new(&packed("19.90").unwrap()).value(), Ok(Value::Double(19.9)));
         assert_eq!(packed(&"7".repeat(39)), Err(Code::ValueOutOfRange));
         assert_eq!(packed("1e999"), Err(Code::ValueOutOfRange));
+        assert_eq!(packed("1e-999"), Err(Code::ValueOutOfRange));
+        assert_eq!(Reader::new(&packed("5e-324").unwrap()).value(), Ok(Value::Double(5e-324)));
         assert_eq!(packed("[1,]"), Err(Code::WrongType));
     }
 

@@ -153,8 +153,8 @@ local function print_status(status)
     for _, i in ipairs(status.instances) do
         if i.raft_error ~= nil then
             local entries = i.log_behind or 0
-            local behind = entries > 0 and (', %s entries behind'):format(entries) or ''
-            print(("%s does not follow the cluster's log%s: %s"):format(i.name, behind, i.raft_error))
+            local how = entries > 0 and ("does not follow the cluster's log, %s entries behind"):format(entries)
+            print(('%s %s: %s'):format(i.name, how or 'is blocked', i.raft_error))
         end
     end
     for _, what in ipairs(status.differs or {}) do

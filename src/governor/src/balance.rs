@@ -11,7 +11,7 @@ use sharding::{BucketMap, BucketRange, MovePhase};
 use std::collections::BTreeMap;
 
 /// The share of `memtx_memory` up to which moves fill a replicaset.
-pub const FILL_PERCENT: u64 = 85;
+const FILL_PERCENT: u64 = 85;
 /// Tarantool gives memory to rows or to indexes in blocks of this size, so about one is of no use to rows.
 const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by as much as one in so many.

@@ -15,7 +15,7 @@ pub mod survey;
 pub mod view;
 
 pub use action::{Action, Step};
-pub use balance::{FILL_PERCENT, fill_limit};
+pub use balance::fill_limit;
 pub use leader::Leader;
 pub use view::{Fenced, Follows, InStep, Observed, Raft, SchemaReport, View};
 

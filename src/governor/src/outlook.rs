@@ -2,7 +2,7 @@
 
 use crate::View;
 use crate::arrangement::{Arrangement, Group};
-use crate::balance::{Balance, FILL_PERCENT};
+use crate::balance::Balance;
 use crate::rules::{expulsion, seating};
 use catalog::relocation::Phase;
 use catalog::{Instance, InstanceState, Relocation, Setting, Tier};
@@ -331,7 +331,7 @@ fn lack(tier: &Tier, after: &Scales, has_rows_left: bool) -> Option<String> {
     match after.takers().next() {
         None => Some(format!("no replicaset that stays in tier \"{name}\" has a weight")),
         Some(_) if has_rows_left || after.takers().all(is_full) => {
-            Some(format!("tier \"{name}\" has no room below {FILL_PERCENT}% of its memory; add a replicaset"))
+            Some(format!("tier \"{name}\" has no memory left for moves; add a replicaset"))
         }
         Some(_) => None,
     }
@@ -365,7 +365,7 @@ fn lump(balance: &Balance<'_>) -> Option<String> {
         .takers()
         .find(|other| *other != at && !is_lump && scales.memory[*other] + largest.memory > scales.holders[*other].room)
     {
-        Some(full) => format!("{} has no room below {FILL_PERCENT}% of its memory", balance.replicasets[full].name),
+        Some(full) => format!("{} has no memory left for moves", balance.replicasets[full].name),
         None => format!("{} alone has {} MiB", named(largest.buckets), largest.bytes.div_ceil(1 << 20)),
     };
     Some(format!("{} is {by:.0}% fuller than the mean, and {why}", balance.replicasets[at].name))

@@ -75,11 +75,8 @@ impl Plan {
             .iter()
             .find(|(name, _)| after.topology.is_draining(name) && !state.topology.is_draining(name));
         let overflow = overflow.map(|(name, bytes)| {
-            let message = format!(
-                "{} of {name} would fit nowhere below {}% of the others' memory",
-                mib(*bytes),
-                governor::FILL_PERCENT
-            );
+            let message =
+                format!("{} of {name} would fit nowhere: the others have no memory left for moves", mib(*bytes));
             Error::new(Code::LimitExceeded, message).with_hint("add a replicaset first, or expel fewer instances")
         });
         let lines = outlook.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();

@@ -2,7 +2,7 @@
 
 import re
 
-from harness import ROOT
+from harness import ROOT, wait_until
 from placing import join, wait_rest
 from test_role_cli import follow
 
@@ -13,10 +13,12 @@ ROWS = "INSERT INTO {} SELECT c, n, repeat('x', 200) FROM generate_series(1, 500
 def test_each_task_of_the_guide(workshop, tmp_path):
     cluster = workshop.cluster(1).start()
     db = cluster[0]
-    join(cluster), join(cluster)
     for name in ("orders", "customers", "invoices"):
         db.sql(TABLE.format(name))
         db.sql(ROWS.format(name))
+    # Sizes follow writes a moment later, and `plan` would show moves while they do.
+    wait_until(lambda: (db.replicaset("default_1")["bytes"] or 0) > 30_000 * 240, "the leader to know all sizes")
+    join(cluster), join(cluster)
     for block in re.findall(r"```console\n.*?```", (ROOT / "docs/placement.md").read_text(), re.DOTALL):
         wait_rest(db)
         follow(block, db, tmp_path)

@@ -12,7 +12,7 @@
 //! stuck         i3, when it has not acknowledged row 7 for too long: the governor removes it from the in-sync set
 //! ```
 
-use crate::{Follower, Promises};
+use crate::{Follower, Promises, Vclock};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the catalog says of an instance's replicaset.
@@ -90,22 +90,20 @@ impl<N: Ord + Clone> Acks<N> {
 
     /// Which of these followers can be added to the members in sync, with the versions of their records: from now on no write
     /// is acknowledged without them, they have all that was written before, and no rows that this instance lacks.
+    /// It has the number `me` and the rows of `clock`.
     pub fn promise(
         &mut self,
         followers: &[Follower<N>],
-        written: u64,
+        (me, clock): (u32, &Vclock),
         number: impl Fn(&N) -> u32,
-        position: impl Fn(&N, u32) -> u64,
-        is_beyond: impl Fn(&N, u32) -> bool,
     ) -> BTreeMap<N, u64> {
-        self.promised.give(followers, written, |name| self.required.contains_key(name));
+        self.promised.give(followers, me, clock, |name| self.required.contains_key(name));
         self.required.extend(self.promised.names().map(|name| (name.clone(), 0)));
         // One that has just joined may have got its number since.
         self.required.iter_mut().for_each(|(name, known)| *known = number(name));
         let keeps_up = |follower: &&Follower<N>| {
-            let Some(number) = self.required.get(&follower.name) else { return false };
-            let position = position(&follower.name, *number);
-            self.promised.is_kept_up(&follower.name, position) && !is_beyond(&follower.name, *number)
+            let position = follower.position(me, clock).filter(|_| self.required.contains_key(&follower.name));
+            position.is_some_and(|position| self.promised.is_kept_up(&follower.name, position))
         };
         followers.iter().filter(keeps_up).map(|follower| (follower.name.clone(), follower.version)).collect()
     }
@@ -187,9 +185,10 @@ mod tests {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME, "i2"]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
         assert_eq!(acks.acknowledged(|_, _| 7), 7);
-        let follower = Follower { name: "i3", version: 9, position: Some(10) };
+        let clock = Vclock::from_iter([(1, 10)]);
+        let follower = Follower { name: "i3", version: 9, clock: clock.clone() };
         let at = |name: &&'static str, _| if *name == "i3" { 10 } else { 12 };
-        assert_eq!(acks.promise(&[follower], 10, |_| 3, at, |_, _| false), BTreeMap::from([("i3", 9)]));
+        assert_eq!(acks.promise(&[follower], (1, &clock), |_| 3), BTreeMap::from([("i3", 9)]));
         assert_eq!(acks.acknowledged(at), 10);
         assert_eq!(acks.missing(11, at), BTreeSet::from(["i3"]));
         take_over(&mut acks, &standing(&"i2", 2, &in_sync), 12, 0);

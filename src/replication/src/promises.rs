@@ -4,6 +4,7 @@
 //! from now on. What was written before the promise, it must reach: then it has everything that was ever acknowledged. A
 //! promise is about a follower as the catalog knew it then and ends when that changes, for it may have been away since.
 
+use crate::Vclock;
 use std::collections::BTreeMap;
 
 /// What a follower that will be counted in was promised.
@@ -21,8 +22,17 @@ pub struct Follower<N> {
     pub name: N,
     /// The version of its record.
     pub version: u64,
-    /// How many of the master's rows it is known to have; None while it has no number of its own.
-    pub position: Option<u64>,
+    /// The rows that it is known to have.
+    pub clock: Vclock,
+}
+
+impl<N> Follower<N> {
+    /// How many rows it has of the master with this number and clock. None while that number does not tell what it has: it
+    /// lacks rows of earlier masters, or has rows that the master has not.
+    pub(crate) fn position(&self, master: u32, clock: &Vclock) -> Option<u64> {
+        let has_older_rows = clock.iter().all(|(number, rows)| number == master || self.clock.get(number) >= rows);
+        (has_older_rows && clock.covers(&self.clock)).then(|| self.clock.get(master))
+    }
 }
 
 /// A master's promises, by the followers' names.
@@ -41,11 +51,13 @@ impl<N> Default for Promises<N> {
 
 impl<N: Ord + Clone> Promises<N> {
     /// Gives promises to the followers that have what was written when they were last looked at. One that is far behind,
-    /// or does not move, would hold up every write. `is_required`: whether writes wait for somebody anyhow.
-    pub fn give(&mut self, followers: &[Follower<N>], written: u64, is_required: impl Fn(&N) -> bool) {
+    /// or does not move, would hold up every write. `master` is the number of the instance that has `clock`; `is_required`
+    /// tells whether writes wait for somebody anyhow.
+    pub fn give(&mut self, followers: &[Follower<N>], master: u32, clock: &Vclock, is_required: impl Fn(&N) -> bool) {
+        let written = clock.get(master);
         self.behind.retain(|name, _| followers.iter().any(|follower| follower.name == *name));
         for follower in followers.iter().filter(|follower| !is_required(&follower.name)) {
-            let Some(position) = follower.position else { continue };
+            let Some(position) = follower.position(master, clock) else { continue };
             if position >= self.behind.get(&follower.name).copied().unwrap_or(written) {
                 let promise = Promise { version: follower.version, floor: written };
                 self.given.insert(follower.name.clone(), promise);
@@ -82,17 +94,22 @@ mod tests {
     use super::*;
 
     fn follower(position: u64) -> Follower<&'static str> {
-        Follower { name: "i2", version: 7, position: Some(position) }
+        Follower { name: "i2", version: 7, clock: written(position) }
+    }
+
+    /// So many rows of master 1, after 30 of an earlier one.
+    fn written(rows: u64) -> Vclock {
+        Vclock::from_iter([(1, rows), (3, 30)])
     }
 
     #[test]
     fn who_is_far_behind_is_promised_nothing_before_it_moves() {
         let mut promises = Promises::default();
-        promises.give(&[follower(10)], 100, |_| false);
+        promises.give(&[follower(10)], 1, &written(100), |_| false);
         assert_eq!(promises.names().count(), 0);
-        promises.give(&[follower(99)], 150, |_| false);
+        promises.give(&[follower(99)], 1, &written(150), |_| false);
         assert_eq!(promises.names().count(), 0, "it has not reached what was there before");
-        promises.give(&[follower(150)], 160, |_| false);
+        promises.give(&[follower(150)], 1, &written(160), |_| false);
         assert!(promises.names().eq(&["i2"]));
         assert!(!promises.is_kept_up(&"i2", 159) && promises.is_kept_up(&"i2", 160));
     }
@@ -100,7 +117,7 @@ mod tests {
     #[test]
     fn a_promise_ends_with_the_record_that_it_is_about() {
         let mut promises = Promises::default();
-        promises.give(&[follower(5)], 5, |_| false);
+        promises.give(&[follower(5)], 1, &written(5), |_| false);
         promises.retain(|_, version| version == 7);
         assert_eq!(promises.names().count(), 1);
         promises.retain(|_, version| version == 8);
@@ -108,10 +125,19 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_number_or_is_waited_for_anyhow_needs_none() {
+    fn a_master_that_has_written_nothing_promises_nothing_to_who_has_other_rows() {
+        for rows in [(3, 29), (3, 31), (2, 1)] {
+            let (mut promises, mut follower) = (Promises::default(), follower(0));
+            follower.clock.set(rows.0, rows.1);
+            promises.give(&[follower], 1, &written(0), |_| false);
+            assert_eq!(promises.names().count(), 0, "{rows:?}");
+        }
+    }
+
+    #[test]
+    fn who_is_waited_for_anyhow_needs_none() {
         let mut promises = Promises::default();
-        promises.give(&[Follower { position: None, ..follower(0) }], 0, |_| false);
-        promises.give(&[follower(5)], 5, |_| true);
+        promises.give(&[follower(5)], 1, &written(5), |_| true);
         assert_eq!(promises.names().count(), 0);
         assert!(promises.is_kept_up(&"i2", 0));
     }

@@ -64,6 +64,8 @@ pub enum Defect {
     JudgesUnheard,
     /// A leader goes by the members that a master waited for before the catalog changed.
     TrustsOldPromises,
+    /// A master takes a follower for in step that has all of its own rows, whatever it lacks of earlier masters.
+    ComparesOwnRowsOnly,
     /// The format is raised before all instances read it.
     RaisesFormatEarly,
     /// A new master blames its followers for not having acknowledged before they followed it.

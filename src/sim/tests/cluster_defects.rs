@@ -77,6 +77,17 @@ fn promises_of_before_count_members_in_that_lack_writes() {
     assert_noticed(Defect::TrustsOldPromises, 2351..=2450, "acknowledged");
 }
 
+/// A new master has no rows of its own yet, so a replica that is far behind has all of them.
+#[test]
+fn a_master_that_compares_only_its_own_rows_counts_in_a_member_without_those_of_the_last() {
+    let with = |defect, seed| run(Options { defect, has_programs: true, ..Options::new(seed) }).map_err(|f| f.what);
+    let defect = Some(Defect::ComparesOwnRowsOnly);
+    assert!(with(defect, 3510).is_err_and(|what| what.starts_with("acknowledged")));
+    with(None, 3510).unwrap();
+    // Here a replica is removed because its disk stalls, which is no inaccuracy.
+    with(defect, 1927).unwrap();
+}
+
 /// Takes two of three voters that have diverged at once: few seeds have that.
 #[test]
 fn voters_that_trust_what_they_know_of_their_votes_leave_no_majority() {

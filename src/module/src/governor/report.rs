@@ -16,7 +16,7 @@ use catalog::{Instance, SchemaId, Setting, State};
 use governor::{Fenced, Follows, InStep, Observed, SchemaReport};
 use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, InstanceName, Result};
-use replication::Kept;
+use replication::{Follower, Kept, Vclock};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
@@ -85,8 +85,8 @@ pub fn on_change(node: &Node, state: &State) {
 struct Link {
     /// Whether this instance follows the member.
     upstream: bool,
-    /// Whether the member follows this instance.
-    downstream: bool,
+    /// The rows that the member has, if it follows this instance.
+    downstream: Option<Vclock>,
     /// The error that ended following the member for good.
     failure: Option<String>,
     /// Whether the member's next row found no memory here.
@@ -110,18 +110,21 @@ pub fn report(node: &Node) -> Result<Report> {
     let master = replicaset.and_then(|replicaset| replicaset.master.as_ref());
     let is_master = master == Some(&node.me.name);
     let follows = |master: &Instance| links.get(&master.uuid).is_some_and(|link| link.upstream);
-    let in_step = replicaset.filter(|_| is_master).map(|replicaset| {
-        let members = topology.members(&replicaset.name);
+    let in_step = replicaset.filter(|_| is_master).map(|replicaset| -> Result<_> {
+        let follower = |member: &Instance| {
+            let clock = links.get(&member.uuid)?.downstream.clone()?;
+            Some(Follower { name: member.name.clone(), version: member.version, clock })
+        };
         // The relay to a member that was stopped looks well for a while; the catalog knows better.
-        let follows_me = |member: &&Instance| links.get(&member.uuid).is_some_and(|link| link.downstream);
-        let followers: Vec<&Instance> = members.filter(|member| member.is_online()).filter(follows_me).collect();
-        let count = followers.len();
-        let in_step = acks::promise(&state, followers);
-        if in_step.len() < count {
+        let online = topology.members(&replicaset.name).filter(|member| member.is_online());
+        let followers: Vec<_> = online.filter_map(follower).collect();
+        let in_step = acks::promise(&state, &followers)?;
+        if in_step.len() < followers.len() {
             acks::nudge(replicaset.master_term);
         }
-        (replicaset.master_term, in_step)
+        Ok((replicaset.master_term, in_step))
     });
+    let in_step = in_step.transpose()?;
     let is_in_place = record.is_none_or(|me| topology.is_in_place(me, follows));
     let stray = history::is_stray();
     if let Some(master) = master.filter(|_| !is_master).and_then(|master| topology.instances.get(master)) {

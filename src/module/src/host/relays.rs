@@ -8,7 +8,6 @@ use super::layout;
 use super::peek::{Memory, Trusted, Untrusted};
 use super::symbols;
 use std::cell::Cell;
-use std::cmp::Ordering;
 
 /// Offsets in a vector clock, in bytes: the set of numbers that it has, and their positions.
 mod place {
@@ -72,37 +71,6 @@ fn verify(place: usize) -> Option<()> {
         let mut fields = (relay..clock).step_by(size_of::<usize>());
         fields.find(|field| Untrusted.read(*field) == Some(member as usize))?;
         (symbols::relay_get_state(relay as *const _) != RELAY_FOLLOWS).then_some(())
-    }
-}
-
-/// Whether the member with this number has rows that this instance has not: then it does not follow this instance,
-/// whatever it says. Also true for a short time when it was faster than this thread in learning of its rows. None where
-/// that can not be read.
-pub fn is_beyond(id: u32) -> Option<bool> {
-    compares(id, false, |_, theirs| theirs == Ordering::Greater)
-}
-
-/// Whether the member with this number lacks rows of others than this instance, which it has acknowledged nothing of.
-/// None where that can not be read.
-pub fn lacks_older_rows(id: u32) -> Option<bool> {
-    let me = symbols::instance_id();
-    compares(id, true, |number, theirs| number != me && theirs == Ordering::Less)
-}
-
-/// Whether the member's clock has a number that compares so with the same one of this instance's clock; `absent` for a
-/// number without a member. None where the clocks can not be read.
-fn compares(id: u32, absent: bool, is_so: impl Fn(u32, Ordering) -> bool) -> Option<bool> {
-    let place = RELAY.get()?;
-    // SAFETY: as in `acknowledged`.
-    unsafe {
-        let member = if id < MEMBERS_MAX { symbols::replica_by_id(id) } else { std::ptr::null() };
-        if member.is_null() {
-            return Some(absent);
-        }
-        let relay = Trusted.read::<usize>(member as usize + place).filter(|relay| *relay != 0)?;
-        let (theirs, mine) = (symbols::relay_vclock(relay as *const _) as usize, symbols::box_vclock());
-        let compared = |number| component(&Trusted, theirs, number).cmp(&component(&Trusted, mine, number));
-        Some((1..MEMBERS_MAX).any(|number| is_so(number, compared(number))))
     }
 }
 

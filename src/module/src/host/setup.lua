@@ -421,14 +421,26 @@ local function failure_of(upstream)
     return (upstream.status == 'stopped' or has_gap) and message or nil
 end
 
---- Which members of the replicaset follow this instance, and which it follows: {[uuid] = {upstream=, downstream=}}.
+--- A vector clock as a map, without local rows.
+local function replicated(vclock)
+    local clock = setmetatable({}, {__serialize = 'map'})
+    for id, lsn in pairs(vclock) do
+        if id ~= 0 then
+            clock[id] = lsn
+        end
+    end
+    return clock
+end
+
+--- Whether this instance follows a member, and the clock of one that follows it: {[uuid] = {upstream=, downstream=}}.
 --- What has ended following one for good is its `failure`.
 function setup.links()
     local links = setmetatable({}, {__serialize = 'map'})
     for _, member in pairs(box.info.replication) do
         links[member.uuid] = {
             upstream = member.upstream ~= nil and member.upstream.status == 'follow',
-            downstream = member.downstream ~= nil and member.downstream.status == 'follow',
+            downstream = member.downstream and member.downstream.status == 'follow'
+                and replicated(member.downstream.vclock or {}) or nil,
             failure = member.upstream and failure_of(member.upstream),
             lacks_memory = member.upstream ~= nil and member.upstream.status ~= 'follow'
                 and tostring(member.upstream.message):find('Failed to allocate', 1, true) ~= nil,
@@ -437,28 +449,12 @@ function setup.links()
     return links
 end
 
---- Whether a clock has rows that this instance has not, or lacks rows of others than this instance.
-local function differs(clock)
-    for id, lsn in pairs(clock) do
-        if id ~= 0 and lsn > (box.info.vclock[id] or 0) then
-            return true
-        end
-    end
-    for id, lsn in pairs(box.info.vclock) do
-        if id ~= 0 and id ~= box.info.id and lsn > (clock[id] or 0) then
-            return true
-        end
-    end
-    return false
-end
-
 --- How far the members that follow this instance have acknowledged its own rows: {[id] = lsn}, and its own lsn at [0].
---- Not those that have other rows, or lack older ones.
 function setup.acknowledged()
     local positions = setmetatable({[0] = box.info.lsn}, {__serialize = 'map'})
     for id, member in pairs(box.info.replication) do
         local downstream = member.downstream
-        if downstream ~= nil and downstream.status == 'follow' and not differs(downstream.vclock) then
+        if downstream ~= nil and downstream.status == 'follow' then
             positions[id] = downstream.vclock[box.info.id] or 0
         end
     end
@@ -548,13 +544,7 @@ end
 --- This instance's number in its replicaset, and how many rows it has of each member: {id, {[id] = lsn}}. Local rows do
 --- not count.
 function setup.clock()
-    local clock = setmetatable({}, {__serialize = 'map'})
-    for id, lsn in pairs(box.info.vclock) do
-        if id ~= 0 then
-            clock[id] = lsn
-        end
-    end
-    return {box.info.id, clock}
+    return {box.info.id, replicated(box.info.vclock)}
 end
 
 return setup

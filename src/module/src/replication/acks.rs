@@ -16,7 +16,7 @@ use crate::host::{Deadline, Event, Waiter, clock, failpoint, fiber, relays, turn
 use crate::local::notes;
 use crate::node::Node;
 use crate::replication::history;
-use catalog::{Instance, Replicaset, Setting, State};
+use catalog::{Replicaset, Setting, State};
 use model::{Code, Error, InstanceName, Result};
 use replication::{Follower, Standing};
 use std::cell::{Cell, OnceCell, RefCell};
@@ -218,22 +218,11 @@ fn shared(number: Option<u32>, replicaset: &Replicaset) -> u64 {
 
 /// Which of these followers can be added to the members in sync, with the versions of their records: from now on no write is
 /// acknowledged without them, they have all that was written before, and no rows that are not here.
-pub fn promise(state: &State, followers: Vec<&Instance>) -> BTreeMap<InstanceName, u64> {
-    let numbers = Numbers::read();
-    let position = positions();
-    // Nobody waits for those that still lack what others wrote before.
-    let lacks = |number: Option<u32>| number.is_some_and(|number| relays::lacks_older_rows(number) == Some(true));
-    let as_seen = |follower: &Instance| {
-        let number = numbers.of(&follower.uuid);
-        let position = number.map(|number| position(&follower.name, number));
-        (!lacks(number)).then(|| Follower { name: follower.name.clone(), version: follower.version, position })
-    };
-    let followers: Vec<Follower<InstanceName>> = followers.into_iter().filter_map(as_seen).collect();
-    let written = written();
+pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BTreeMap<InstanceName, u64>> {
     failpoint::reach("ack.promising");
-    let (position, number) = (positions(), |name: &InstanceName| numbers.of_member(state, name));
-    let is_beyond = |_: &InstanceName, number| relays::is_beyond(number) == Some(true);
-    acks().rules.borrow_mut().promise(&followers, written, number, position, is_beyond)
+    let (numbers, mine) = (Numbers::read(), history::clock()?);
+    let number = |name: &InstanceName| numbers.of_member(state, name);
+    Ok(acks().rules.borrow_mut().promise(followers, (mine.number, &mine.clock), number))
 }
 
 /// The members that have not acknowledged for this long what this instance had written, whether or not a client waits for it.

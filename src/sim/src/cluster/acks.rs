@@ -86,23 +86,19 @@ impl Acks {
     /// Which of these followers can be added to the members in sync. `mine` is this instance's clock, and `number` its own.
     pub fn promise(
         &mut self,
-        state: &State,
         followers: &[&Instance],
         (mine, number): (&Vclock, u32),
-        now_us: u64,
+        defect: Option<Defect>,
     ) -> BTreeMap<InstanceName, u64> {
-        let position = positions(&self.followers, state, (number, now_us));
-        let as_seen = |follower: &&Instance| Follower {
-            name: follower.name.clone(),
-            version: follower.version,
-            position: Some(position(&follower.name, 0)),
+        let with_own = |rows| mine.iter().chain([(number, rows)]).collect::<Vclock>();
+        let as_seen = |follower: &&Instance| {
+            let clock = &self.followers.get(&follower.uuid)?.clock;
+            let clock =
+                if defect == Some(Defect::ComparesOwnRowsOnly) { with_own(clock.get(number)) } else { clock.clone() };
+            Some(Follower { name: follower.name.clone(), version: follower.version, clock })
         };
-        let seen: Vec<Follower<InstanceName>> = followers.iter().map(as_seen).collect();
-        let is_beyond = |name: &InstanceName, _| {
-            let follower = state.topology.instances.get(name).and_then(|instance| self.followers.get(&instance.uuid));
-            follower.is_some_and(|seen| !mine.covers(&seen.clock))
-        };
-        self.rules.promise(&seen, self.durable, |_| 0, &position, is_beyond)
+        let seen: Vec<Follower<InstanceName>> = followers.iter().filter_map(as_seen).collect();
+        self.rules.promise(&seen, (number, &with_own(self.durable)), |_| 0)
     }
 
     /// How many rows of this instance all have that are waited for.

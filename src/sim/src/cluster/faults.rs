@@ -71,7 +71,7 @@ impl World {
             23 => {
                 let Some(master) = self.master_or(number) else { return Ok(()) };
                 let until_us = self.now_us + self.rng.range(500_000, 5_000_000);
-                self.promises.accuracy.disk_full(until_us);
+                self.promises.accuracy.disk_blocked(until_us);
                 self.trace.say(self.now_us, || {
                     format!("the disk of i{master} is full for {} ms", (until_us - self.now_us) / 1000)
                 });

@@ -37,12 +37,12 @@ impl World {
     pub fn tell(&mut self, number: u64) {
         let (now_us, clock_us) = (self.now_us, self.clock_of(number));
         let Some(node) = self.nodes.get(&number) else { return };
-        let (is_full, reads) = (node.disk.is_full(now_us), node.reads);
+        let (is_full, reads, defect) = (node.disk.is_full(now_us), node.reads, self.options.defect);
         let Some(process) = self.process(number) else { return };
         if process.held.is_empty() {
             return;
         }
-        let report = Observed { full: is_full, reads, ..process.report(now_us) };
+        let report = Observed { full: is_full, reads, ..process.report(now_us, defect) };
         let told = &mut process.told;
         let is_answered = |from: &u64, (_, since_us): &mut (CallId, u64)| {
             told.insert(*from, report.clone()).as_ref() != Some(&report) || now_us >= *since_us + PING_US
@@ -247,7 +247,7 @@ impl Process {
         self.heard_master_us.is_some_and(|at_us| now_us < at_us + LINK_US)
     }
 
-    fn report(&mut self, now_us: u64) -> Observed {
+    fn report(&mut self, now_us: u64, defect: Option<Defect>) -> Observed {
         let topology = &self.state.topology;
         let Some(record) = topology.instances.get(&self.name) else { return Observed::default() };
         let Some(replicaset) = topology.replicasets.get(&record.replicaset) else { return Observed::default() };
@@ -256,10 +256,8 @@ impl Process {
         let seen = |uuid: &str| self.acks.followers.get(uuid).is_some_and(|seen| now_us < seen.at_us + LINK_US);
         let followers: Vec<_> = members.filter(|member| seen(&member.uuid)).collect();
         let mine = (&self.store.clock, self.store.number);
-        let in_step = is_master.then(|| InStep {
-            term: replicaset.master_term,
-            members: self.acks.promise(&self.state, &followers, mine, now_us),
-        });
+        let in_step = is_master
+            .then(|| InStep { term: replicaset.master_term, members: self.acks.promise(&followers, mine, defect) });
         let follows =
             |master: &Instance| self.followed() == Some(number_of(master.name.as_str())) && self.is_linked(now_us);
         let is_in_place = topology.is_in_place(record, follows);

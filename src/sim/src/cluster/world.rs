@@ -24,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const BEAT_US: u64 = 50_000;
 /// How often the second phase looks whether the cluster has recovered.
 const PROBE_US: u64 = 200_000;
+/// A write to disk that takes longer is trouble, which may keep a master waiting for too long.
+const STALL_US: u64 = 100_000;
 /// How often some master has a transaction of tasks.
 const TASK_US: u64 = 10_000;
 
@@ -390,6 +392,9 @@ impl World {
         let now_us = self.now_us;
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let (durable_us, start) = (node.disk.write(transaction, now_us, latency_us), node.starts);
+        if latency_us > STALL_US {
+            self.promises.accuracy.disk_blocked(durable_us);
+        }
         self.queue.schedule(durable_us, Event::Synced { number, start });
     }
 

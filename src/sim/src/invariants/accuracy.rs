@@ -11,8 +11,8 @@ pub struct Accuracy {
     links_fine_us: Option<u64>,
     /// Until when something was wrong with each machine: it was down, or frozen.
     disturbed_us: BTreeMap<u64, u64>,
-    /// Until when some disk was full: nobody is offline for that, but writes wait.
-    full_until_us: u64,
+    /// Until when some disk was full or stalled: nobody is offline for that, but writes wait.
+    disk_until_us: u64,
 }
 
 impl Accuracy {
@@ -25,8 +25,8 @@ impl Accuracy {
         *known_us = until_us.max(*known_us);
     }
 
-    pub fn disk_full(&mut self, until_us: u64) {
-        self.full_until_us = self.full_until_us.max(until_us);
+    pub fn disk_blocked(&mut self, until_us: u64) {
+        self.disk_until_us = self.disk_until_us.max(until_us);
     }
 
     /// A leader takes a machine for offline, which has said nothing that speaks against it. One of them must have been in
@@ -43,7 +43,7 @@ impl Accuracy {
     /// machine may have been in trouble.
     pub fn removed(&self, member: u64, now_us: u64, patience_us: u64) -> Verdict {
         let disturbed_us = self.disturbed_us.values().copied().max().unwrap_or(0);
-        match self.fine_ms(disturbed_us.max(self.full_until_us), now_us, patience_us) {
+        match self.fine_ms(disturbed_us.max(self.disk_until_us), now_us, patience_us) {
             Some(ms) => Err(format!("accuracy: i{member} is waited for, and all were well for {ms} ms")),
             None => Ok(()),
         }

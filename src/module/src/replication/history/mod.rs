@@ -296,7 +296,7 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
 }
 
 /// This instance's number, and the rows that it has.
-fn clock() -> Result<Kept> {
+pub fn clock() -> Result<Kept> {
     let answer = setup::call("clock", &[0x90])?;
     let (number, clock) =
         rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("box.info.vclock: {e}")))?;

@@ -75,6 +75,13 @@ fn tiers_rules_factors_and_replacements_keep_their_promises_on_every_seed() {
     assert!(count < 100 || rarest > count, "{total:?}");
 }
 
+#[test]
+fn what_a_deposed_leader_plans_has_no_effect() {
+    for seed in [1656, 1671] {
+        run(Options { has_tiers: true, ..Options::new(seed) }).map_err(|failure| failure.what).unwrap();
+    }
+}
+
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.
 #[test]
 fn no_instance_is_sent_what_its_build_can_not_read() {

@@ -196,8 +196,11 @@ impl World {
             Step::Propose(entry) if self.options.defect == Some(Defect::OverlooksSpares) && is_transfer(&entry.op) => {}
             Step::Propose(entry) => {
                 self.report.transfers += u64::from(is_transfer(&entry.op));
-                self.check_offline(number, &entry.op)?;
-                self.check_removed(number, &entry.op)?;
+                // One that was deposed since its last beat has heard nobody for long, and Raft refuses what it proposes.
+                if self.process(number).is_some_and(|process| process.raft.role() == Role::Leader) {
+                    self.check_offline(number, &entry.op)?;
+                    self.check_removed(number, &entry.op)?;
+                }
                 let entry = entry.to_bytes().map_err(super::world::text)?;
                 self.put(number, Input::Propose { entry, asker: Asker::Governor { key } })?;
             }

@@ -327,7 +327,7 @@ def test_a_write_is_not_answered_for_fewer_members_than_min_in_sync_wants(cluste
         wait_until(lambda: b.eval(row) == [2], "the write to be in the log of its master")
         a.start()
         writing.result()
-        assert asked.in_sync(name) == {a.name, b.name}
+        assert b.in_sync(name) == {a.name, b.name}
 
 
 # Reads a row again and again on its master, until that refuses: when each result was asked for, and what it was.

@@ -16,6 +16,8 @@ const FILL_PERCENT: u64 = 85;
 const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by as much as one in so many.
 const ROUNDING: u64 = 20;
+/// The sizes of buckets, added up, are too small by as much as one in so many.
+const ESTIMATE: u64 = 50;
 /// A move ends with the piece that brings it to this size.
 const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
@@ -54,7 +56,7 @@ impl<'a> Balance<'a> {
                 view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
             let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
             let is_able = view.live_master(name).is_some() && is_measured && !state.is_relocating(&tier.name, name);
-            Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING)), is_able }
+            Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING) + room / ESTIMATE), is_able }
         };
         let holders = balance.replicasets.iter().zip(balance.weights(&pieces)).zip(is_measured).map(holder).collect();
         balance.scales = Scales::new(holders, pieces);

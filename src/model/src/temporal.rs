@@ -63,16 +63,16 @@ pub fn format_timestamp(micros: i64, with_zone: bool) -> String {
     format!("{date} {}{zone}{era}", format_time(rest))
 }
 
-/// Reads `2013-01-31` as days since 1970-01-01. A time behind it is left out.
+/// Reads `2013-01-31` or `2013-1-31` as days since 1970-01-01. A time behind it is left out.
 pub fn parse_date(text: &str) -> Result<i64> {
     let bad = || Error::new(Code::WrongType, format!("\"{text}\" is not a date")).with_hint("write it as 2013-01-31");
     let (date, clock) = split_clock(text);
     let mut parts = date.splitn(3, '-');
-    let mut number = |width: usize| -> Option<i64> {
+    let mut number = |widths: RangeInclusive<usize>| -> Option<i64> {
         let part = parts.next()?;
-        (part.len() == width && part.bytes().all(|b| b.is_ascii_digit())).then(|| part.parse().ok()).flatten()
+        (widths.contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit())).then(|| part.parse().ok()).flatten()
     };
-    let (year, month, day) = (number(4), number(2), number(2));
+    let (year, month, day) = (number(4..=4), number(1..=2), number(1..=2));
     let (Some(year), Some(month), Some(day)) = (year, month, day) else { return Err(bad()) };
     let days = days_from_civil(year, month, day);
     let is_clock = clock.is_none_or(|clock| split_offset(clock).and_then(|(clock, _)| micros_of(clock)).is_some());
@@ -82,7 +82,7 @@ pub fn parse_date(text: &str) -> Result<i64> {
     Ok(days)
 }
 
-/// Reads `05:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. An offset behind it is left out.
+/// Reads `5:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. An offset behind it is left out.
 pub fn parse_time(text: &str) -> Result<i64> {
     let micros = split_offset(text.trim()).and_then(|(clock, _)| micros_of(clock));
     micros.filter(|micros| *micros < MICROS_PER_DAY).ok_or_else(|| {
@@ -100,7 +100,7 @@ fn micros_of(clock: &str) -> Option<i64> {
         return None;
     }
     for (field, part) in fields.iter_mut().zip(&parts) {
-        *field = part.parse().ok().filter(|_| part.len() == 2 && are_digits(part))?;
+        *field = part.parse().ok().filter(|_| part.len() <= 2 && are_digits(part))?;
     }
     let [hours, minutes, seconds] = fields;
     if hours > 23 || minutes > 59 || seconds > 59 {
@@ -197,6 +197,8 @@ mod tests {
     fn known_instants() {
         assert_eq!(parse_date("1970-01-01").unwrap(), 0);
         assert_eq!(parse_date("2013-12-31").unwrap(), 16_070);
+        assert_eq!(parse_timestamp("1970-1-2 0:0:3").unwrap(), MICROS_PER_DAY + 3_000_000);
+        assert!(parse_time("5:").is_err() && parse_time("005:00").is_err() && parse_date("1970--1").is_err());
         assert_eq!(parse_timestamp("2013-01-01T05:00:00Z").unwrap(), 1_357_016_400_000_000);
         assert_eq!(parse_timestamp("2013-01-01 05:00:00+02:30").unwrap(), 1_357_016_400_000_000 - 9_000_000_000);
         assert_eq!(parse_timestamp("2013-01-01 05:00:00-0230").unwrap(), 1_357_016_400_000_000 + 9_000_000_000);

@@ -147,7 +147,8 @@ fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
     // Writers never wait for an index.
     source.take_word("CONCURRENTLY");
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
-    let name = source.object_name()?;
+    let is_named = if_not_exists || !source.is_word("ON") || source.is_word_at(1, "ON");
+    let name = is_named.then(|| source.object_name()).transpose()?;
     source.expect_word("ON")?;
     let table = source.object_name()?;
     if source.take_word("USING") && !source.take_word("TREE") && !source.take_word("BTREE") {
@@ -157,6 +158,10 @@ fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
     let columns = source.ask(|p| p.parse_comma_separated(Parser::parse_create_index_expr))?;
     source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let columns = index_columns(source, &columns)?;
+    let name = name.unwrap_or_else(|| {
+        let parts: Vec<&str> = [&table].into_iter().chain(&columns).map(|name| name.text.as_str()).collect();
+        Name { text: format!("{}_idx", parts.join("_")), at: table.at }
+    });
     finish(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
 }
 

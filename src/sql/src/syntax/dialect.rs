@@ -5,7 +5,7 @@ use generics::walk;
 use model::Error;
 use sqlparser::ast::{Expr, Query, SetExpr, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
-use sqlparser::keywords::Keyword;
+use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 use std::any::TypeId;
@@ -170,6 +170,12 @@ impl Dialect for PicodataDialect {
     /// ways, at every level of nesting: 40 nested CASEs without END would take it years.
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
         begins_expression(keyword) || names_function(keyword) || POSTGRES.is_reserved_for_identifier(keyword)
+    }
+
+    /// In `INSERT ... SELECT 1 ON CONFLICT`, ON names no column.
+    fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+        let is_clause = *keyword == Keyword::ON && parser.peek_keyword(Keyword::CONFLICT);
+        !is_clause && !RESERVED_FOR_COLUMN_ALIAS.contains(keyword)
     }
 
     /// The names of the standard's special functions are good names for columns all the same. A sign binds more tightly than

@@ -327,7 +327,12 @@ fn obstacle(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<Strin
 
 /// What the tier needs for rows to go anywhere.
 fn lack(tier: &Tier, after: &Scales, has_rows_left: bool) -> Option<String> {
-    let (name, is_full) = (&tier.name, |at: usize| after.memory[at] >= after.holders[at].room / 100 * 99);
+    let is_full = |at: usize| {
+        let offered = after.pieces.iter().filter(|piece| piece.owner != at && piece.memory > 0);
+        let (smallest, room) = (offered.map(|piece| piece.memory).min().unwrap_or(0), after.holders[at].room);
+        after.memory[at] + smallest.max(room / 100) > room
+    };
+    let name = &tier.name;
     match after.takers().next() {
         None => Some(format!("no replicaset that stays in tier \"{name}\" has a weight")),
         Some(_) if has_rows_left || after.takers().all(is_full) => {

@@ -5,6 +5,9 @@ import os
 from harness import wait_until
 
 MIB = 1 << 20
+TURNS = """for _, one in pairs(require('fiber').info()) do
+    if one.name == 'pico_checkpoints' then return one.csw end
+end"""
 
 
 def write(instance, mib, keys=1):
@@ -49,6 +52,16 @@ def test_the_log_may_grow_as_large_as_the_last_snapshot(workshop):
     size = last_snapshot(instance).stat().st_size
     assert size > 40 * MIB
     wait_until(lambda: threshold(instance) == size, "the threshold to follow")
+
+
+def test_a_threshold_that_the_operator_has_set_stays(workshop):
+    instance = started(workshop)[0]
+    instance.eval("box.cfg{checkpoint_wal_threshold = ...}", 4 * MIB)
+    write(instance, 6)
+    wait_until(lambda: log_mib(instance) < 4, "a snapshot")
+    (turns,) = instance.eval(TURNS)
+    wait_until(lambda: instance.eval(TURNS)[0] >= turns + 2, "the snapshot to be noticed")
+    assert threshold(instance) == 4 * MIB
 
 
 def test_restarts_do_not_let_the_log_grow_without_end(workshop):

@@ -6,6 +6,7 @@ import pytest
 from harness import wait_until
 from placing import BY_TENANT, MIB, PLAIN, Loop, add_tier, fill, held_bytes, join, wait_rest, why, work
 from programs import Client, keys_on, refusal, user
+from test_cli import address, run
 
 
 def apart(sizes):
@@ -76,6 +77,7 @@ def test_a_replica_without_memory_says_so_and_copies_anew_when_the_rows_fit(work
     cluster.wait_in_sync()
     fill(db, 60_000, 1000)
     wait_until(lambda: "memtx_memory" in (db.status()["instances"][1]["raft_error"] or ""), "the cause")
+    wait_until(lambda: "i2 is blocked: its memtx_memory" in run("status", address(db))[1], "the command to print it")
     db.sql("DELETE FROM t WHERE id > 100")
     cluster.wait_in_sync(60)
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None

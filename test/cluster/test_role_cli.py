@@ -89,8 +89,8 @@ def follow(text, db, folder):
             continue
         for step in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
             command, shown = step.split("\n", 1)
-            done = subprocess.run(["bash", "-c", command], cwd=folder, env=env, capture_output=True, text=True)
-            pattern, out = ".*".join(re.escape(part.strip()) for part in shown.split("...")), done.stdout + done.stderr
+            _, out, err = run("-c", command, program="bash", env=env, cwd=folder)
+            pattern, out = ".*".join(re.escape(part.strip()) for part in shown.split("...")), out + err
             assert re.fullmatch(pattern, out.strip(), re.DOTALL), f"{command}\n{out}"
 
 

@@ -1,6 +1,7 @@
 """Roles on a cluster that stays whole: functions, life cycle, configuration, upgrades, migrations, bad input."""
 
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -418,3 +419,30 @@ def test_the_handler_of_a_server_is_interrupted_too(db):
 
 def test_a_module_that_is_missing_is_named_with_its_line(db):
     assert "init.lua:5: the role has no lib/x.lua" in refusal("ROLE_FAILED", deploy, db, "lacking", "require('lib.x')")
+
+
+def test_the_lua_that_follows_the_catalog_is_not_compiled(workshop):
+    # The JIT makes wrong code of some loops, by chance and only once they are hot: then no deploy ends any more.
+    db = workshop.cluster(1).start()[0]
+    db.eval("""rawset(_G, 'compiled', {})
+        jit.opt.start('hotloop=1')
+        jit.attach(function(event, _, func)
+            if event == 'stop' then compiled[debug.getinfo(func).source] = true end
+        end, 'trace')""")
+    for number in range(10):
+        deploy(db, f"r{number}", WHO + "role.tasks.a = {compute = 'checksum.adler32'}")
+    compiled = db.eval("return compiled")[0]
+    assert compiled
+    assert not {"picodata.logins", "picodata.setup"} & set(compiled)
+
+
+def test_a_deploy_that_can_not_end_names_the_instance_and_its_reason(workshop):
+    db, other = workshop.cluster(2).start()
+    deploy(db, "first", WHO)
+    other.eval("package.loaded['picodata.logins'].has_users = function() error('out of order') end")
+    assert "has not reached i2 in time" in refusal("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(deploy, Client(db), "third", WHO)
+        wait_until(lambda: re.search("has not reached i2 yet: .*out of order", db.log()), "a warning")
+        other.eval("package.loaded['picodata.logins'] = nil")
+        assert waiting.result()["state"] == "healthy"

@@ -180,12 +180,19 @@ end
 --- How many users and roles Tarantool has room for.
 local USERS_MAX = 32
 
---- Whether these users are here as they should be, and no others of the cluster. Without room some can not be.
-function logins.has_users(users, _, of_roles, natives)
-    for _, name in require('fun').chain(of_roles, natives) do
+local function has_functions(names)
+    for _, name in ipairs(names) do
         if box.space._func.index.name:get(name) == nil then
             return false
         end
+    end
+    return true
+end
+
+--- Whether these users are here as they should be, and no others of the cluster. Without room some can not be.
+function logins.has_users(users, _, of_roles, natives)
+    if not has_functions(of_roles) or not has_functions(natives) then
+        return false
     end
     local is_full, count = box.space._user:count() >= USERS_MAX, 0
     for _, user in ipairs(users) do

@@ -168,18 +168,18 @@ fn hash_of(role: &catalog::access::Role) -> Option<&String> {
 
 /// Waits until Tarantool has the users of the catalog, where there is a master that can write them.
 ///
-/// Errors: `Timeout`.
+/// Errors: `Timeout`; Tarantool's.
 pub fn await_in_place(node: &Node, deadline: Deadline) -> Result<()> {
     node.storage_changed.wait_until(deadline, "Tarantool's users", || {
         let state = node.state();
         let version = state.access.logins_version;
         if SEEN.get() == version || !has_master(node, &state) {
-            return Some(());
+            return Some(Ok(()));
         }
         let args = users_and_functions(&state);
         let are_there = setup::call_in(&LUA, "has_users", &args).and_then(|answer| Reader::new(&answer).bool());
-        are_there.unwrap_or(false).then(|| SEEN.set(version))
-    })
+        are_there.map(|are_there| are_there.then(|| SEEN.set(version))).transpose()
+    })?
 }
 
 fn has_master(node: &Node, state: &State) -> bool {

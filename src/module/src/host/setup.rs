@@ -6,13 +6,16 @@
 use model::{Code, Error, Result};
 use tlua::{AnyLuaString, LuaFunction};
 
-/// Keeps the functions in `package.loaded`, so that the text is compiled once a process.
+/// Keeps the functions in `package.loaded`, so that the text is parsed once a process. They are interpreted: they run
+/// rarely, and the JIT makes wrong code of some loops, which shows only once a process has run them often enough.
 const BRIDGE: &str = r#"
     local name, args, part, source = ...
     local loaded = package.loaded
     local functions = loaded[part]
     if functions == nil then
-        functions = loadstring(source, part)()
+        local chunk = loadstring(source, part)
+        jit.off(chunk, true)
+        functions = chunk()
         loaded[part] = functions
     end
     local msgpack = require('msgpack')

@@ -16,6 +16,10 @@ pub const APPLIED_DOOR: &str = "picodata.peer.schema_applied";
 
 /// How long an instance that is online may take to apply the change before it is asked whether it still is.
 const ROUND_MS: u64 = 1_000;
+/// How much of the time for a call the other instance may wait, so that its reason for being late arrives too.
+const WAITED_SHARE: f64 = 0.9;
+/// How often the log names the instances that a change is waiting for.
+const QUIET_MS: u64 = 5_000;
 /// The pause before those that could not be reached are asked again.
 const PAUSE_MS: u64 = 20;
 /// Instances that are asked at the same time.
@@ -129,7 +133,7 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         instances.map(|instance| instance.name.clone()).collect()
     };
     let (door, here) = (all.door, all.here);
-    let mut behind = included();
+    let (mut behind, mut complaint) = (included(), Deadline::after_ms(QUIET_MS));
     loop {
         let tasks: Vec<Task<Option<(InstanceName, Error)>>> = behind
             .into_iter()
@@ -151,10 +155,14 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         let included = included();
         let late: Vec<(InstanceName, Error)> = late.into_iter().filter(|(name, _)| included.contains(name)).collect();
         let Some((_, error)) = late.last() else { return Ok(()) };
+        let names = late.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         if deadline.has_passed() {
-            let names: Vec<&str> = late.iter().map(|(name, _)| name.as_str()).collect();
-            let message = format!("{} is made, but has not reached {} in time: {error}", all.what, names.join(", "));
+            let message = format!("{} is made, but has not reached {names} in time: {error}", all.what);
             return Err(Error::new(Code::Unknown, message));
+        }
+        if complaint.has_passed() {
+            log::warn!("{} is made, and has not reached {names} yet: {error}", all.what);
+            complaint = Deadline::after_ms(QUIET_MS);
         }
         behind = late.into_iter().map(|(name, _)| name).collect();
         // An instance that can not be reached will be, or is offline soon.
@@ -172,7 +180,7 @@ fn ask_at(node: &Node, name: &InstanceName, door: &str, index: u64, deadline: De
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
     write_uint(&mut args, index);
-    write_double(&mut args, deadline.left_s());
+    write_double(&mut args, deadline.left_s() * WAITED_SHARE);
     node.call(&address, door, &args, deadline).map(drop).map_err(CallError::for_read)
 }
 

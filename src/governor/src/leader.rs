@@ -14,7 +14,7 @@
 //! look            a plan may count on i2's report, and knows when its lease is over
 //! ```
 
-use crate::survey::{Census, Survey};
+use crate::survey::{Census, Occasion, Survey};
 use crate::{Action, Observed, Raft, View, first_step, rules};
 use catalog::topology::Topology;
 use catalog::{MoveId, SchemaId, Setting, State};
@@ -182,8 +182,13 @@ impl Leader {
     }
 
     /// Masters have told of their rows.
-    pub fn surveyed(&mut self, state: &State, answers: impl IntoIterator<Item = (ReplicasetName, Census)>) {
-        Arc::make_mut(&mut self.survey).take(state, answers);
+    pub fn surveyed(
+        &mut self,
+        state: &State,
+        occasion: Occasion,
+        answers: impl IntoIterator<Item = (ReplicasetName, Census)>,
+    ) {
+        Arc::make_mut(&mut self.survey).take(state, occasion, answers);
         self.idle = None;
     }
 

@@ -6,8 +6,17 @@ use serde::{Deserialize, Serialize};
 use sharding::sizes::{Grid, Reading, Size};
 use std::collections::BTreeMap;
 
-/// A tier whose bytes change by more than this share between two surveys is being loaded or emptied.
+/// A tier whose bytes change by more than this share between two rounds is being loaded or emptied.
 const STEADY: f64 = 0.02;
+
+/// Why the masters are asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// The regular one.
+    Round,
+    /// An operator asks for the plan, perhaps so soon after a round that little can have changed.
+    Question,
+}
 
 /// One master's answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +44,7 @@ pub struct Cells {
     /// Size, and requests a second.
     pub known: Vec<Option<(Size, u32)>>,
     pub is_steady: bool,
+    /// At the last round.
     bytes: u64,
 }
 
@@ -47,7 +57,12 @@ pub struct Survey {
 
 impl Survey {
     /// Takes the answers that masters gave at one time.
-    pub fn take(&mut self, state: &State, answers: impl IntoIterator<Item = (ReplicasetName, Census)>) {
+    pub fn take(
+        &mut self,
+        state: &State,
+        occasion: Occasion,
+        answers: impl IntoIterator<Item = (ReplicasetName, Census)>,
+    ) {
         let topology = &state.topology;
         self.masters.retain(|name, _| topology.replicasets.contains_key(name));
         // A master that answers no more must not keep the others waiting.
@@ -79,8 +94,11 @@ impl Survey {
             let is_rough = topology
                 .replicasets_of(tier)
                 .any(|of| self.masters.get(&of.name).is_some_and(|census| census.is_rough));
-            cells.is_steady = !is_rough && cells.bytes.abs_diff(bytes) as f64 <= STEADY * bytes as f64;
-            cells.bytes = bytes;
+            let is_steady = !is_rough && cells.bytes.abs_diff(bytes) as f64 <= STEADY * bytes as f64;
+            match occasion {
+                Occasion::Round => (cells.is_steady, cells.bytes) = (is_steady, bytes),
+                Occasion::Question => cells.is_steady &= is_steady,
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use catalog::{Entry, InstanceState, Newcomer, Op, Outcome, State, TierSpec};
 use governor::outlook::Outlook;
-use governor::survey::{Census, Survey};
+use governor::survey::{Census, Occasion, Survey};
 use governor::{Action, Fenced, Follows, InStep, Observed, Raft, SchemaReport, Step, View};
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, InstanceName, SchemaChange, Table, TableState, Value,
@@ -269,8 +269,8 @@ impl World {
             )
         };
         let answers: Vec<_> = self.state.placement.maps.values().map(census).collect();
-        Arc::make_mut(&mut self.survey).take(&self.state, answers);
-        Arc::make_mut(&mut self.survey).take(&self.state, []);
+        Arc::make_mut(&mut self.survey).take(&self.state, Occasion::Round, answers);
+        Arc::make_mut(&mut self.survey).take(&self.state, Occasion::Round, []);
     }
 
     /// Instances that were set free discard their data as soon as nobody counts on them.

@@ -12,6 +12,7 @@ use crate::node::progress::{self, Build, Lag};
 use crate::node::{self, Node};
 use crate::outlook::Office;
 use catalog::State;
+use governor::survey::Occasion;
 use governor::{Leader, Raft};
 use model::{Code, InstanceName, Result};
 use observer::Observer;
@@ -113,7 +114,7 @@ impl Term {
         let (node, number, office) = (self.node, self.number, Rc::clone(&self.office));
         let surveys = move || {
             while !is_over(node, number) && !fiber::is_cancelled() {
-                fiber::sleep(if office.survey() { SURVEY_S } else { SURVEY_SOON_S });
+                fiber::sleep(if office.survey(Occasion::Round) { SURVEY_S } else { SURVEY_SOON_S });
             }
         };
         fiber::spawn("pico_surveys", surveys).map(drop)

@@ -9,6 +9,7 @@ use crate::moving::meter;
 use crate::node::{self, Node};
 use catalog::{Entry, Op, Replicaset, State};
 use governor::outlook::{Outlook, Pace, Work};
+use governor::survey::Occasion;
 use governor::{Leader, View};
 use model::{Code, Error, ReplicasetName, Result};
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,7 @@ impl Office {
     }
 
     /// Asks all masters at the same time. Returns whether the sizes of all buckets are known.
-    pub fn survey(&self) -> bool {
+    pub fn survey(&self, occasion: Occasion) -> bool {
         let (node, state) = (self.node, self.node.state());
         let ask = |replicaset: &Replicaset| -> Option<Task<_>> {
             let (name, master) = (replicaset.name.clone(), replicaset.master.clone().filter(|_| state.has_tiers())?);
@@ -74,7 +75,7 @@ impl Office {
         let answers =
             side_by_side::run("pico_survey", FIBERS_MAX, state.topology.replicasets.values().filter_map(ask).collect());
         let mut leader = self.leader.borrow_mut();
-        leader.surveyed(&node.state(), answers.into_iter().flatten().flatten());
+        leader.surveyed(&node.state(), occasion, answers.into_iter().flatten().flatten());
         leader
             .survey()
             .tiers
@@ -163,7 +164,7 @@ pub fn state_after(state: &State, op: Op) -> Result<State> {
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let [op]: [Option<Op>; 1] = decode(call.args())?;
     let (node, office) = (node::get()?, OFFICE.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
-    office.survey();
+    office.survey(Occasion::Question);
     let state = node.state();
     let after = op.map(|op| state_after(&state, op)).transpose()?;
     let view = office.leader.borrow_mut().look(&state, governor::Raft::default(), clock::since_boot_ns());

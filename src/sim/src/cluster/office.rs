@@ -10,6 +10,7 @@ use crate::scenario::Defect;
 use catalog::topology::Topology;
 use catalog::{InstanceState, Op, Setting};
 use consensus::Role;
+use governor::survey::Occasion;
 use governor::{Action, Leader, Observed, Raft, Step};
 use model::{Format, InstanceName};
 use replication::lease;
@@ -70,7 +71,7 @@ impl World {
         let answers = self.censuses();
         if let Some(Process { office: Some(office), state, .. }) = self.process(number) {
             office.surveyed_us = clock_us;
-            office.leader.surveyed(state, answers);
+            office.leader.surveyed(state, Occasion::Round, answers);
         }
         if self.options.has_tiers { self.keep_house(number) } else { Ok(()) }
     }

@@ -37,6 +37,7 @@ use sqlparser::ast::{
     self, BinaryOperator, Expr, Fetch, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
     Ident, LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, Value,
 };
+use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Rewrites a query in place.
@@ -45,7 +46,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub fn respell(query: &mut Query) -> Result<()> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
-    walk::change(query, &mut Speller { names: 0, now_us, copies: Copies::new() })
+    walk::change(query, &mut Speller { names: 0, now_us, copies: Copies::new(), first_casts: HashMap::new() })
 }
 
 struct Speller {
@@ -54,6 +55,8 @@ struct Speller {
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
     copies: Copies,
+    /// The type that each literal was first cast to.
+    first_casts: HashMap<String, String>,
 }
 
 impl walk::Change for Speller {
@@ -185,16 +188,30 @@ impl Speller {
                 return Err(Error::new(Code::Unsupported, message));
             }
             Expr::Function(function) => self.function_renamed(function)?,
-            Expr::Cast { expr: inner, data_type, .. } if !matches!(**inner, Expr::Value(_)) => {
-                let ty = text(&data_type.to_string());
-                Some(call("as_written", vec![expr.clone(), ty]))
-            }
+            Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {
                 let parentheses = text("()");
                 Some(call("as_written", vec![expr.clone(), parentheses]))
             }
             _ => None,
         })
+    }
+}
+
+impl Speller {
+    /// A CAST under a name of its own: the planner names it like its value. A literal stays bare for the first type that
+    /// it is cast to, so that the planner sees a constant where it wants one.
+    fn cast_named(&mut self, cast: &Expr) -> Option<Expr> {
+        let (literal, ty) = match cast {
+            Expr::Cast { expr, data_type, .. } => match &**expr {
+                Expr::Value(literal) => (Some(literal), data_type.to_string()),
+                _ => (None, data_type.to_string()),
+            },
+            Expr::TypedString(typed) => (Some(&typed.value), typed.data_type.to_string()),
+            _ => return None,
+        };
+        let first = literal.map(|literal| &*self.first_casts.entry(literal.to_string()).or_insert_with(|| ty.clone()));
+        (first != Some(&ty)).then(|| call("as_written", vec![cast.clone(), text(&ty)]))
     }
 }
 

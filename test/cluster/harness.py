@@ -173,7 +173,10 @@ class Instance:
             self.process.wait(timeout_s)
 
     def pause(self):
+        """Returns when all threads stand still."""
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)

@@ -436,6 +436,20 @@ def test_the_lua_that_follows_the_catalog_is_not_compiled(workshop):
     assert not {"picodata.logins", "picodata.setup"} & set(compiled)
 
 
+def test_chains_of_the_library_fun_stay_right_when_they_are_hot(workshop):
+    db = workshop.cluster(1).start()[0]
+    code = """function role.functions.count()
+        local count = 0
+        for round = 1, 7000 do
+            if round % 40 == 0 then jit.flush() fiber.yield() end
+            for _ in require('fun').chain({unpack({1, 2, 3, 4, 5, 6}, 1, round * 3 % 7)}, {0}) do count = count + 1 end
+        end
+        return count
+    end"""
+    deploy(db, "chained", code)
+    assert db.call("role.call", "chained.count") == 28000
+
+
 def test_a_deploy_that_can_not_end_names_the_instance_and_its_reason(workshop):
     db, other = workshop.cluster(2).start()
     deploy(db, "first", WHO)

@@ -6,6 +6,9 @@ local msgpack = require('msgpack')
 
 local script = {}
 
+-- The JIT makes wrong code of the steps of `fun.chain`: https://github.com/tarantool/tarantool/issues/10746
+jit.off(require('fun').chain({}).gen)
+
 local RETRY_AFTER_S_MAX = 365 * 86400
 
 --- What was raised, as {code, message, milliseconds until the next attempt or -1, whether to give up}. The code is a

@@ -1,18 +1,23 @@
 """Ports for test instances, which no two test processes on the machine hand out at the same time.
 
-A port is taken by a lock on a file named after it, which the kernel lets go of when the process ends, however it ends.
+A port is taken by a lock on its byte of one file, which the kernel lets go of when the process ends, however it ends.
 """
 
 import fcntl
+import functools
 import os
 import socket
 import tempfile
 
 FIRST = int(os.environ.get("PICODATA_TEST_PORT", "21000"))
-COUNT = 1000  # All below the ports that the kernel gives to outgoing connections.
+COUNT = 10000  # All below the ports that the kernel gives to outgoing connections.
 
-_locks = {}
-_next = 0
+_untried = iter(range(FIRST, FIRST + COUNT))
+
+
+@functools.cache
+def _lock_file():
+    return os.open(os.path.join(tempfile.gettempdir(), "picodata-test-ports.lock"), os.O_WRONLY | os.O_CREAT, 0o666)
 
 
 def _is_free(port):
@@ -27,22 +32,11 @@ def _is_free(port):
 
 def take():
     """A port that no process listens on and that stays ours until the process ends."""
-    global _next
-    folder = os.path.join(tempfile.gettempdir(), "picodata-test-ports")
-    os.makedirs(folder, exist_ok=True)
-    for _ in range(COUNT):
-        port = FIRST + _next % COUNT
-        _next += 1
-        if port in _locks:
-            continue
-        lock = open(os.path.join(folder, str(port)), "w")  # noqa: SIM115 - open means locked
+    for port in _untried:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            lock.close()
+            fcntl.lockf(_lock_file(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+        except (BlockingIOError, PermissionError):
             continue
         if _is_free(port):
-            _locks[port] = lock
             return port
-        lock.close()
     raise RuntimeError(f"no free port from {FIRST} to {FIRST + COUNT - 1}")

@@ -32,12 +32,6 @@ BOUNDS = (
     "can not be read in this part",
     # PostgreSQL does not see a table's key in a column that USING merges from two types.
     "must appear in the GROUP BY",
-    # PostgreSQL does not read a text column as the date or timestamp beside it.
-    *(
-        f"operator does not exist: {left} = {right}"
-        for moment in ("date", "timestamp without time zone", "timestamp with time zone")
-        for left, right in ((moment, "text"), ("text", moment))
-    ),
 )
 
 

@@ -348,7 +348,7 @@ fn aggregated(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Ve
     Ok(match function {
         "avg" => args.map(as_decimal).collect(),
         "percentile_cont" => args.map(as_double).collect(),
-        "lead" | "lag" => with_default(args.collect(), schema),
+        "lead" | "lag" => null_without_offset(with_default(args.collect(), schema), schema),
         _ => args.collect(),
     })
 }
@@ -388,6 +388,16 @@ fn with_default(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
         Some(common) => vec![cast(value.clone(), common.clone()), by.clone(), cast(otherwise.clone(), common)],
         None => args,
     }
+}
+
+/// `lead(value, NULL)` is NULL, whatever its default: the engine would read the row itself.
+fn null_without_offset(mut args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let Some(by) = args.get(1).filter(|by| by.nullable(schema).unwrap_or(true)).cloned() else { return args };
+    for value in args.iter_mut().step_by(2) {
+        let branch = (Box::new(by.clone().is_not_null()), Box::new(std::mem::take(value)));
+        *value = Expr::Case(Case::new(None, vec![branch], None));
+    }
+    args
 }
 
 /// Whether an aggregate looks at columns outside and at none inside.

@@ -17,7 +17,7 @@ from workers import Worker
 FIRST_BUILD = pathlib.Path.home() / ".cache/picodata/f16df73"
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
 IS_FIRST = {"LUA_PATH": f"{FIRST_BUILD}/lua/?.lua;;", "LUA_CPATH": f"{FIRST_BUILD}/build/?.so;;"}
-FORMAT = 6
+FORMAT = 7
 UNKNOWN = 20202
 NOT_READY = 20005
 

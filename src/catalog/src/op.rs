@@ -24,6 +24,8 @@ pub const BATCHES: Format = Format(4);
 pub const PROGRAMS: Format = Format(5);
 /// The first format with several tiers, rules, and balancing by fullness.
 pub const TIERS: Format = Format(6);
+/// The first format with the log entries and fields that `docs/architecture/catalog.md` lists for it.
+pub const FORMAT_7: Format = Format(7);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ pub struct Format(pub u8);
 impl Format {
     pub const FIRST: Format = Format(1);
     /// The newest one that this build reads and writes.
-    pub const NEWEST: Format = Format(6);
+    pub const NEWEST: Format = Format(7);
 
     /// Whether it is the one of all builds, which is never written down.
     pub fn is_first(&self) -> bool {

@@ -24,6 +24,9 @@ BESIDE_BUILD = """
     assert(turns > 0, 'no write met the build')
     assert(is_done, tostring(failure))
 """
+YIELD = "require('fiber').yield()"
+ONCE = "if rawget(_G, 'has_written') then return end rawset(_G, 'has_written', true)"
+KEY = "{row[1], row.id, 1}"
 
 
 @pytest.fixture
@@ -40,8 +43,13 @@ def only(workshop):
         "picodata.crud.update('t', {row.id, 1}, {{'=', 'v', -1}})",
         "picodata.crud.insert_many('t', {{row.id, 0, 5}, {row.id, 1, 5}}, {rollback_on_error = true})",
         "picodata.atomic(function() picodata.crud.delete('t', {row.id, 1}) error('no') end)",
+        f"picodata.atomic(function() picodata.crud.update('t', {{row.id, 1}}, {{{{'+', 'v', {ROWS}}}}}) {YIELD} end)",
+        f"picodata.atomic(function() picodata.crud.delete('t', {{row.id, 1}}) {YIELD} end)",
+        f"{ONCE} box.begin() box.space.t:update({KEY}, {{{{'=', 'v', -1}}}}) box.rollback()",
+        f"{ONCE} box.begin() local s = box.savepoint() box.space.t:delete({KEY})"
+        " box.rollback_to_savepoint(s) box.commit()",
     ],
-    ids=["update", "insert", "delete"],
+    ids=["update", "insert", "delete", "update that yields", "delete that yields", "box.rollback", "savepoint"],
 )
 def test_writes_that_are_taken_back_leave_nothing_in_it(only, write):
     only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", write)
@@ -53,3 +61,27 @@ def test_a_duplicate_among_other_writes_keeps_a_unique_one_from_being_made(only)
     write = "if row.part == 1 then picodata.crud.insert_many('t', {{row.id, 0, row.v}, {row.id, -1, row.v + 1}}) end"
     with pytest.raises(tarantool.error.DatabaseError, match="undone"):
         only.eval(BESIDE_BUILD, "CREATE UNIQUE INDEX once ON t (id, v)", write)
+
+
+def test_writes_that_commit_do_not_make_it_be_built_again(only):
+    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', {row.id, 1}, {{'+', 'v', 1}})")
+    assert "was rolled back" not in only.log()
+    assert only.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
+
+
+def test_a_write_that_the_log_refuses_leaves_nothing_in_it(workshop):
+    cluster = workshop.cluster(1)
+    cluster[0].prefix = ["env", "--ignore-signal=XFSZ"]
+    only = cluster.start()[0]
+    only.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    only.sql(f"INSERT INTO t SELECT n, n FROM generate_series(1, {ROWS}) g (n)")
+    # No file may grow while this one write is committed.
+    write = f"""{ONCE}
+        local ffi, FILE_SIZE = require('ffi'), 1
+        ffi.cdef('int setrlimit(int resource, const int64_t *limits);')
+        ffi.C.setrlimit(FILE_SIZE, ffi.new('int64_t[2]', 1, -1))
+        rawset(_G, 'is_written', pcall(picodata.crud.update, 't', row.id, {{{{'=', 'v', -1}}}}))
+        ffi.C.setrlimit(FILE_SIZE, ffi.new('int64_t[2]', -1, -1))"""
+    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", write)
+    in_order = "box.space.t.index.by_v:pairs():enumerate():all(function(n, row) return row.v == n end)"
+    assert only.eval(f"return is_written, {in_order}, box.space.t.index.by_v:len()") == [False, True, ROWS]

@@ -122,6 +122,11 @@ impl Schema {
         self.tables.values().find(|table| table.id == id)
     }
 
+    /// Whether a table has this id, or had it.
+    pub fn was_table_id(&self, id: TableId) -> bool {
+        (TABLE_ID_FIRST..=self.table_id_last).contains(&id)
+    }
+
     /// The last change that is over; 0 before the first.
     pub fn finished_last(&self) -> SchemaId {
         self.finished.keys().last().copied().unwrap_or(0)

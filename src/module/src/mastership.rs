@@ -93,9 +93,11 @@ fn follow(node: &'static Node) -> Result<()> {
         node.storage_changed.notify_all();
     }
     // A new master, of a new replicaset too, may lack what was made while it was not the one to make it.
-    reconciler::follow(node)?;
+    // The tables that are in place are served even if another one fails; the caller tries that again.
+    let followed = reconciler::follow(node);
     logins::on_change();
     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
+    followed?;
     crate::moving::on_change(node, &node.state());
     Ok(())
 }

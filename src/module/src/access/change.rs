@@ -16,6 +16,7 @@ pub const DOOR: &str = "picodata.peer.access_applied";
 /// in the log and the deadline passed before all had it.
 pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
+    node::names::check_access_change(&change)?;
     let is_about_logins = change.is_about_logins();
     if is_about_logins {
         logins::check_room(&change, &node.state())?;

@@ -4,6 +4,7 @@
 
 pub mod awake;
 mod facts;
+pub mod names;
 pub mod progress;
 pub mod propose;
 pub mod raft;

@@ -33,6 +33,7 @@ pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()
     for part in change.parts() {
         check_engine(part)?;
         catalog::system::check_names(part)?;
+        node::names::check_schema_change(part, &node::get()?.state())?;
     }
     carry_out(change, by, deadline)
 }

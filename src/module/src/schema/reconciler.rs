@@ -14,9 +14,10 @@ use crate::storage::{self, spaces, truncation};
 use catalog::State;
 use catalog::schema::TABLE_ID_FIRST;
 use model::access::ADMIN;
-use model::{Code, Result, Table, TableId, TableState};
+use model::{Code, Error, Result, Table, TableId, TableState};
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::fmt::Display;
 
 /// How soon work that failed is tried again.
 const RETRY_MS: u64 = 200;
@@ -103,20 +104,16 @@ fn conform(node: &Node) -> Result<()> {
     // First what is not needed any more: its name may be another's by now.
     let needed = tables().chain(work.iter().map(|work| &work.table));
     drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
-    spaces::rename_spaces(tables())?;
+    let mut failures = Failures::default();
+    failures.note("renamed tables", spaces::rename_spaces(tables()));
     let storage = storage::get()?;
     for (done, table) in (1..).zip(tables()) {
         let is_ahead = work.iter().any(|work| work.table.id == table.id) && spaces::has_index(table.id, 0)?;
         if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
             storage.note_lost(table.id);
         } else if !is_ahead {
-            match spaces::align(table).and_then(|()| spaces::make(table)) {
-                // Rows came while a rule was taken away by hand. `status` says so; other tables do not wait for it.
-                Err(error) if matches!(error.code, Code::DuplicateKey | Code::WrongType | Code::NullViolation) => {
-                    log::error!("schema: rows of table \"{}\" do not fit its definition: {error}", table.name);
-                }
-                result => result?,
-            }
+            let made = spaces::align(table).and_then(|()| spaces::make(table));
+            failures.note(format_args!("table \"{}\"", table.name), made);
         }
         if done % SLICE_TABLES == 0 {
             fiber::sleep_zero();
@@ -128,7 +125,28 @@ fn conform(node: &Node) -> Result<()> {
             true => truncation::set_mark(table, change),
             false => storage.truncations.empty(table, change),
         }
-    })
+    })?;
+    failures.first_transient.map_or(Ok(()), Err)
+}
+
+/// The failures of one pass over the tables. One table never keeps the others from following the catalog.
+#[derive(Default)]
+struct Failures {
+    /// Makes the whole pass run again.
+    first_transient: Option<Error>,
+}
+
+impl Failures {
+    /// Trying again does not help when Tarantool refuses a name, or rows do not fit their definition. The inspector shows
+    /// such a table in `status`, and later schema changes do not wait for it.
+    fn note(&mut self, subject: impl Display, result: Result<()>) {
+        let Err(error) = result else { return };
+        if error.code.is_retryable() || matches!(error.code, Code::Storage | Code::Cancelled) {
+            self.first_transient.get_or_insert(error);
+        } else {
+            log::error!("schema: Tarantool refuses the definition of {subject}: {error}");
+        }
+    }
 }
 
 /// Drops the spaces of tables, and their indexes, but for these.

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod columns;
 pub mod global;
+mod index_build;
 pub mod moments;
 pub mod procedure;
 pub mod programs;
@@ -154,6 +155,7 @@ pub fn get() -> Result<&'static Storage> {
             txn::on_failed_commit(|| {
                 watching::lose(None);
                 full::refused();
+                index_build::on_failed_commit();
             });
             let storage: &'static Storage = Box::leak(Box::new(Storage {
                 guard: RefCell::new(BucketGuard::new("")),

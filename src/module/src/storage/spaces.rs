@@ -3,8 +3,9 @@
 //!
 //! Space ids are table ids, index ids those of the catalog. A sharded table's first field is the bucket.
 
-use super::truncation;
+use super::{index_build, truncation};
 use crate::host::{IteratorKind, Space, Transaction};
+use crate::node::names::BUCKET_FIELD;
 use catalog::SchemaId;
 use crud::compare::field_of;
 use crud::selection::PRIMARY_INDEX_NAME;
@@ -27,8 +28,6 @@ const LOCAL_GROUP: u64 = 1;
 const NAME: usize = 2;
 const INDEX_PARTS: usize = 5;
 const SPACE_FORMAT: usize = 6;
-/// The name of the field that no user sees.
-const BUCKET_FIELD: &str = "_pico_bucket_id";
 
 /// Whether the space and all indexes of the table are here.
 ///
@@ -155,30 +154,26 @@ pub fn make(table: &Table) -> Result<()> {
     let present = index_rows(table.id)?;
     for (id, row) in defined_index_rows(table) {
         if present.get(&id) != Some(&row) {
-            build_index(table, id, &row)?;
+            // The primary index is only ever built for an empty table.
+            match table.engine {
+                Engine::Memtx if id != 0 => index_build::build(table, id, &row)?,
+                Engine::Memtx | Engine::Vinyl => put_index(&row)?,
+            }
         }
     }
     truncation::remember(table.id)
 }
 
-/// Tarantool 2.6 leaves a duplicate that is written during the build out of a unique index, and forgets the error with
-/// the next write: so the rows are counted.
-fn build_index(table: &Table, id: u32, row: &[u8]) -> Result<()> {
-    if table.engine == Engine::Vinyl {
-        return INDEX.replace(row).map(drop);
-    }
-    let transaction = Transaction::begin()?;
-    INDEX.replace(row)?;
-    if Space(table.id).len(id)? != Space(table.id).len(0)? {
-        let message = format!("rows with equal keys were written while index \"{}\" was built", name_of(row)?);
-        return Err(Error::new(Code::DuplicateKey, message));
-    }
-    transaction.commit()
-}
-
-/// Gives the spaces that are here the names of their tables.
+/// Writes the row of an index to Tarantool's catalogue, which builds the index if need be. May yield.
 ///
 /// Errors: what Tarantool says.
+pub(super) fn put_index(row: &[u8]) -> Result<()> {
+    INDEX.replace(row).map(drop)
+}
+
+/// Gives the spaces that are here the names of their tables. A name that Tarantool refuses does not stop the others.
+///
+/// Errors: the first that Tarantool reports.
 pub fn rename_spaces<'t>(tables: impl Iterator<Item = &'t Table>) -> Result<()> {
     rename(SPACE, tables.map(|table| (vec![table.id.into()], table.name.as_str())))
 }
@@ -204,7 +199,8 @@ fn rename<'n>(catalogue: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>
     }
     // Two may have changed names.
     renamed.iter().skip(1).try_for_each(|(ids, _)| set_name(ids, &format!("_pico_renamed_{ids:?}")))?;
-    renamed.iter().try_for_each(|(ids, name)| set_name(ids, name))
+    let results: Vec<Result<()>> = renamed.iter().map(|(ids, name)| set_name(ids, name)).collect();
+    results.into_iter().collect()
 }
 
 fn make_all(table: &Table) -> Result<()> {

@@ -1,5 +1,6 @@
 //! Box as the crate `crud` wants it: `Store` for the operations of a batch, `Walk` for an index.
 
+use super::index_build;
 use super::undo::{self, Before};
 use crate::host::txn::Bookmark;
 use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber};
@@ -118,6 +119,10 @@ enum Row<'a> {
 impl BoxStore {
     /// Notes a row of memtx that is about to be written, if `undo` is kept.
     fn remember(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
+        // Rows of global tables come with the Raft log, which can not wait.
+        if self.transaction.is_some() {
+            index_build::check_unlocked(space)?;
+        }
         let Some(undo) = &mut self.undo else { return Ok(()) };
         let tables = super::get()?.tables();
         let Some(layout) = tables.get(space).filter(|layout| layout.table.engine == Engine::Memtx) else {

@@ -1,7 +1,8 @@
 //! Taking writes back while an index is built.
 //!
 //! Tarantool 2.6 tells a memtx index that is being built of every write, and not of rollbacks: it would keep tuples that
-//! are freed. So meanwhile writes are undone by other writes, which are committed with them.
+//! are freed. So meanwhile writes are undone by other writes, which are committed with them. A real rollback costs a
+//! second build: see `index_build`.
 
 use super::spaces;
 use crate::host::{Space, Tuple, guard, lua};
@@ -38,6 +39,11 @@ pub fn is_needed() -> bool {
         begun.retain(is_unfinished);
         !begun.is_empty()
     })
+}
+
+/// The tables of which an index is being built.
+pub fn tables_in_build() -> Vec<TableId> {
+    if is_needed() { BEGUN.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
 }
 
 /// A row as it was before a write.

@@ -1,0 +1,134 @@
+//! Builds a memtx index beside writes, and builds it again if one of them was rolled back.
+//!
+//! Tarantool 2.6 tells an index that is being built of every write, but not of rollbacks:
+//!
+//! 1. The build passes the row `(1, 'a')` and yields.
+//! 2. A transaction changes the row to `(1, 'b')`. The new index replaces `'a'` by `'b'`.
+//! 3. The transaction is rolled back. The table has `'a'` again; the new index keeps `'b'`, whose tuple is freed.
+//!
+//! `undo` avoids the rollbacks of writes that merely fail. Tarantool makes others by itself: when a transaction yields,
+//! and when the log can not be written. So a trigger (`index_build.lua`) keeps the written tuples alive and finds every
+//! rollback. The index is then dropped, before the catalog lets any query use it, and built again. Writes to the table
+//! wait during the last attempt, so that a client whose transactions always fail can not prevent an index.
+
+use super::spaces;
+use super::undo;
+use crate::host::script::{Arg, Script};
+use crate::host::{Space, Transaction, process, space};
+use crate::local::notes;
+use model::{Code, Error, Result, Table, TableId};
+use std::cell::Cell;
+use std::ffi::CStr;
+
+static LUA: Script = Script { name: c"=picodata.index_build", source: include_str!("index_build.lua"), uses: &[] };
+
+const ATTEMPTS_MAX: usize = 3;
+
+thread_local! {
+    /// The table whose writes wait for the last attempt. The work on the schema builds one index at a time.
+    static LOCKED: Cell<Option<TableId>> = const { Cell::new(None) };
+}
+
+/// Creates or changes a secondary index; `row` is its row in Tarantool's `_index`. Yields.
+///
+/// Errors: `DuplicateKey`; `NotReady` when every attempt met a rollback; what Tarantool says.
+pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
+    let name = spaces::name_of(row)?;
+    for attempt in 1..=ATTEMPTS_MAX {
+        let watch = Watch::new(table.id)?;
+        // Writes that the trigger has not seen must be beyond a rollback.
+        flush_log()?;
+        LOCKED.set((attempt == ATTEMPTS_MAX).then_some(table.id));
+        let built = watch.build(index, row);
+        // The commit of the index has flushed the log otherwise.
+        if built.is_err() {
+            flush_log()?;
+        }
+        if !watch.has_rollbacks() {
+            return built;
+        }
+        log::warn!("schema: a write was rolled back while index \"{name}\" of table \"{}\" was built", table.name);
+        if built.is_ok()
+            && let Err(error) = spaces::drop_index(table.id, index)
+        {
+            restart(&format!("index \"{name}\" does not match its table and could not be dropped: {error}"));
+            return Err(error);
+        }
+    }
+    let message =
+        format!("index \"{name}\" could not be built: writes to table \"{}\" keep being rolled back", table.name);
+    Err(Error::new(Code::NotReady, message).with_hint("stop the code that writes to its space with box.space"))
+}
+
+/// Errors: `NotReady`, on which routers retry, while writes to this table wait for an index.
+#[inline]
+pub fn check_unlocked(table: TableId) -> Result<()> {
+    match LOCKED.get() == Some(table) {
+        true => Err(Error::new(Code::NotReady, "writes to the table wait until its new index is built")),
+        false => Ok(()),
+    }
+}
+
+/// The log has refused a transaction. A replica builds indexes as replication tells it and can not build one again, while
+/// it writes rows of global tables itself; a restart builds all indexes from the rows.
+pub fn on_failed_commit() {
+    let is_global = |table| super::get().is_ok_and(|all| all.tables().get(table).is_some_and(|it| !it.is_sharded()));
+    if space::is_read_only() && undo::tables_in_build().into_iter().any(is_global) {
+        restart("the log refused a write while an index of a global table was built");
+    }
+}
+
+fn restart(reason: &str) {
+    log::error!("schema: {reason}; the instance restarts to rebuild its indexes");
+    log::error!("schema: {}", process::begin_again());
+}
+
+/// Returns when all earlier transactions are committed or rolled back.
+fn flush_log() -> Result<()> {
+    notes::write_number(notes::BARRIER_KEY, 0)
+}
+
+/// The trigger on a table's space, for one attempt.
+struct Watch(TableId);
+
+impl Watch {
+    fn new(table: TableId) -> Result<Self> {
+        let watch = Self(table);
+        watch.call(c"watch")?;
+        Ok(watch)
+    }
+
+    fn call(&self, function: &CStr) -> Result<Vec<u8>> {
+        Ok(LUA.call(function, &[Arg::Number(self.0.into())])?)
+    }
+
+    fn build(&self, index: u32, row: &[u8]) -> Result<()> {
+        self.call(c"begin")?;
+        let transaction = Transaction::begin()?;
+        let replaced = spaces::put_index(row);
+        self.call(c"finish")?;
+        replaced?;
+        // Tarantool 2.6 leaves a duplicate that is written during the build out of a unique index, and forgets the error
+        // with the next write.
+        if Space(self.0).len(index)? != Space(self.0).len(0)? {
+            let message =
+                format!("rows with equal keys were written while index \"{}\" was built", spaces::name_of(row)?);
+            return Err(Error::new(Code::DuplicateKey, message));
+        }
+        transaction.commit()
+    }
+
+    /// An index counts as damaged unless the trigger says otherwise.
+    fn has_rollbacks(&self) -> bool {
+        !self.call(c"has_rollbacks").is_ok_and(|answer| answer.is_empty())
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        LOCKED.set(None);
+        if let Err(error) = self.call(c"unwatch") {
+            log::warn!("schema: the trigger of an index build was not removed: {error}");
+        }
+    }
+}

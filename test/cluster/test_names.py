@@ -1,0 +1,68 @@
+"""Names that Tarantool would refuse are refused at once, and a table that it refuses blocks no other."""
+
+import pytest
+import tarantool
+from harness import wait_until
+
+STATEMENTS = [
+    "CREATE TABLE {} (id INT PRIMARY KEY)",
+    "CREATE TABLE made (id INT PRIMARY KEY, {} INT)",
+    "CREATE TABLE made (id INT PRIMARY KEY, CONSTRAINT {} UNIQUE (id))",
+    "CREATE INDEX {} ON t (v)",
+    "ALTER TABLE t RENAME TO {}",
+    "ALTER TABLE t RENAME COLUMN v TO {}",
+    "ALTER TABLE t ADD COLUMN {} INT",
+    "ALTER TABLE t ADD COLUMN w INT; ALTER TABLE t RENAME COLUMN w TO {}",
+    "ALTER INDEX by_v RENAME TO {}",
+    "CREATE USER {} PASSWORD 'a good password'",
+    "ALTER USER app RENAME TO {}",
+]
+
+
+@pytest.fixture(scope="module")
+def db(cluster):
+    cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON t (v)")
+    cluster[0].sql("CREATE USER app PASSWORD 'a good password'")
+    return cluster[0]
+
+
+@pytest.mark.parametrize("statement", STATEMENTS)
+def test_unprintable_characters_are_refused(db, statement):
+    for character in "\t\x7f\x85\u2028\u2029\ufffd\uffff\u0378\U0001fae9":
+        with pytest.raises(tarantool.error.DatabaseError, match=rf"U\+{ord(character):04X}"):
+            db.sql(statement.format(f'"a{character}b"'))
+
+
+@pytest.mark.parametrize(
+    ("statement", "said"),
+    [
+        ("ALTER TABLE t RENAME TO _user", "taken by a space"),
+        ("CREATE TABLE _vindex (id INT PRIMARY KEY)", "taken by a space"),
+        ("ALTER TABLE t RENAME COLUMN v TO _pico_bucket_id", "reserved"),
+        ('ALTER INDEX by_v RENAME TO "primary"', "reserved"),
+    ],
+)
+def test_names_that_tarantool_has_already_are_refused(db, statement, said):
+    with pytest.raises(tarantool.error.DatabaseError, match=said):
+        db.sql(statement)
+
+
+def test_other_unusual_names_reach_tarantool(db):
+    name = "gr\u00fcn \u8868\u200b\U0001f600\ue000"
+    db.sql(f'CREATE TABLE "{name}" ("{name}" INT PRIMARY KEY)')
+    assert db.eval("return box.space[...] ~= nil", name) == [True]
+
+
+def test_a_table_that_a_master_can_not_rename_blocks_nothing(workshop):
+    cluster = workshop.pairs()
+    name, master, replica, other = cluster.pick()
+    other.sql("CREATE TABLE kept (id INT PRIMARY KEY)")
+    other.sql("INSERT INTO kept SELECT * FROM generate_series(1, 20)")
+    # Only this replicaset has the space, so the instance that is asked can not know.
+    master.eval("box.schema.space.create('cache')")
+    other.sql("ALTER TABLE t RENAME TO cache")
+    other.sql("CREATE TABLE later (id INT PRIMARY KEY)")
+    other.call("switchover", name, replica.name)
+    other.sql("INSERT INTO cache SELECT id, id FROM kept")
+    assert other.sql("SELECT count(*) FROM kept JOIN cache USING (id)") == [[20]]
+    wait_until(lambda: any("cache" in line for line in other.status()["differs"]), "status to name the table")

@@ -192,3 +192,20 @@ def test_ranges_that_are_read_one_after_the_other_see_one_moment(workshop):
         wait_until(lambda: transfers(cluster)[0] > 1000, "money to have moved meanwhile")
     finally:
         asked.eval("transfers.running = false")
+
+
+def test_a_list_of_keys_sees_transactions_whole(workshop):
+    cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
+    master = cluster.master_of("default_1")
+    replica = next(instance for instance in cluster if instance is not master)
+    master.sql("CREATE TABLE account (id INT PRIMARY KEY, balance INT)")
+    master.sql("CREATE TABLE empty (id INT PRIMARY KEY)")
+    master.sql("INSERT INTO account VALUES (1, 100), (2, 100)")
+    master.eval(TRANSFERS, "account", "empty")
+    seen = set()
+    for _ in range(300):
+        balances = tuple(balance for [balance] in replica.sql("SELECT balance FROM account WHERE id IN (1, 2, 3)"))
+        assert (len(balances), sum(balances)) == (2, 200)
+        seen.add(balances)
+    master.eval("transfers.running = false")
+    assert len(seen) > 1, "transfers ran meanwhile"

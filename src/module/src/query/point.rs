@@ -8,7 +8,7 @@ use crate::router::{self, Snapshot, TableRoute};
 use crud::report::Report;
 use crud::wire::{Mode, Verb};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str, write_uint};
-use model::{Code, Result, Rights};
+use model::{Code, Engine, Result, Rights};
 use sql::front::point::{Action, BoundPlan, Outcome, PointPlan};
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -72,6 +72,9 @@ fn run(
     out: &mut Vec<u8>,
 ) -> Result<bool> {
     match &plan.action {
+        Action::Select(_) if route.tier.is_some() && buffers.bound.len() > 1 => {
+            select_many(plan, route, deadline, &buffers.bound, out)
+        }
         Action::Select(_) => select(plan, route, deadline, buffers, out).map(|()| true),
         // What a batch of several rows skipped, its answer does not count.
         Action::Insert { verb: Verb::InsertOrSkip, .. } if route.tier.is_some() && buffers.bound.len() > 1 => Ok(false),
@@ -111,13 +114,44 @@ fn select(
             count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
         }
     }
+    write_rows(plan, count, &rows, out);
+    Ok(())
+}
+
+/// Reads several keys of a sharded table from one snapshot of each replicaset. False leaves the statement to the engine,
+/// which has snapshots of vinyl, and waits for buckets that move and for masters that change.
+fn select_many(
+    plan: &PointPlan,
+    route: &TableRoute,
+    deadline: Deadline,
+    bound: &BoundPlan,
+    out: &mut Vec<u8>,
+) -> Result<bool> {
+    if route.layout.table.engine == Engine::Vinyl {
+        return Ok(false);
+    }
+    let get = |at: usize| {
+        let mut operation = Vec::new();
+        plan.write_operation(bound, at, &mut operation);
+        (bound.item(at).1, operation)
+    };
+    let gets: Vec<_> = (0..bound.len()).map(get).collect();
+    let Some(tuples) = router::transaction::read_together(route, &gets, deadline) else { return Ok(false) };
+    let (mut count, mut rows) = (0, Vec::new());
+    for tuple in tuples.iter().flatten() {
+        count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
+    }
+    write_rows(plan, count, &rows, out);
+    Ok(true)
+}
+
+fn write_rows(plan: &PointPlan, count: usize, rows: &[u8], out: &mut Vec<u8>) {
     write_map_len(out, 2);
     write_str(out, "metadata");
     out.extend_from_slice(plan.metadata().unwrap_or(&[0x90]));
     write_str(out, "rows");
     write_array_len(out, count);
-    out.extend_from_slice(&rows);
-    Ok(())
+    out.extend_from_slice(rows);
 }
 
 fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers, out: &mut Vec<u8>) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Transactions of SQL: operations on keys of one replicaset, as one operation for its master.
 
 use super::execute::operate_at;
-use super::{Router, Target};
+use super::{Router, TableRoute, Target};
 use crate::host::Deadline;
 use crud::retry::Failure;
 use crud::wire::{self, Answer};
 use model::msgpack::Reader;
-use model::{Code, Engine, Error, Result};
+use model::{BucketId, Code, Engine, Error, Result};
 use sql::cluster::Operation;
 use std::rc::Rc;
 
@@ -16,6 +16,44 @@ pub(super) fn joined(operations: &[Operation]) -> Vec<u8> {
     wire::write_transaction_head(&mut operation, operations.len());
     operations.iter().for_each(|op| operation.extend_from_slice(&op.bytes));
     operation
+}
+
+/// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the order
+/// of the operations. Makes one attempt: None when a replicaset refuses or does not answer.
+pub fn read_together(
+    route: &TableRoute,
+    gets: &[(BucketId, Vec<u8>)],
+    deadline: Deadline,
+) -> Option<Vec<Option<Vec<u8>>>> {
+    let mut groups: Vec<(&Target, Vec<usize>)> = Vec::new();
+    for (position, (bucket, _)) in gets.iter().enumerate() {
+        let target = &**route.target(*bucket)?;
+        match groups.iter_mut().find(|(known, _)| known.replicaset == target.replicaset) {
+            Some((_, positions)) => positions.push(position),
+            None => groups.push((target, vec![position])),
+        }
+    }
+    let mut tuples = vec![None; gets.len()];
+    for (target, positions) in groups {
+        let mut operation = Vec::new();
+        wire::write_transaction_head(&mut operation, positions.len());
+        positions.iter().for_each(|position| operation.extend_from_slice(&gets[*position].1));
+        let answer = operate_at(target, &operation, route.layout.table.durability, deadline).ok()?;
+        let mut results = Reader::new(first_of(&mut Reader::new(&answer))??);
+        results.array_len().ok()?;
+        for position in positions {
+            tuples[position] = first_of(&mut results)?.map(<[u8]>::to_vec);
+        }
+    }
+    Some(tuples)
+}
+
+/// The first object of the next answer, if it has one; None for a refusal.
+fn first_of<'a>(answers: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
+    match wire::read_answer(answers).ok()? {
+        Answer::Done(done) => Some(done.first),
+        Answer::Refused(..) => None,
+    }
 }
 
 impl Router {

@@ -6,7 +6,7 @@ import postgres
 import pytest
 import slt
 import tarantool
-from harness import ROOT
+from harness import ROOT, wait_until
 
 # The names of errors by their numbers, as users read them.
 CODES = {
@@ -34,14 +34,23 @@ def run(record, instance):
     return slt.compare(record, answer["rows"]) if record.kind == "query" else None
 
 
+def catch_up(instance, previous):
+    """Waits for the writes to global tables that were made through another instance: they arrive a little later."""
+    applied = previous.status()["raft_applied"]
+    wait_until(lambda: instance.status()["raft_applied"] >= applied, "the Raft log to arrive")
+
+
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
 def test_file(cluster, path):
     records = slt.parse(path)
     assert records, "the file holds no record"
+    has_global_tables = any("global" in record.sql.lower() for record in records)
     wrong = []
     try:
         for number, record in enumerate(records):
             instance = cluster[number % len(cluster)]
+            if has_global_tables:
+                catch_up(instance, cluster[(number - 1) % len(cluster)])
             reason = run(record, instance)
             if reason:
                 wrong.append(f"{record} on {instance.name}\n{record.sql}\n{reason}")

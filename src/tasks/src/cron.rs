@@ -1,9 +1,9 @@
 //! Lines of cron, and the times that they name in a zone.
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, TimeDelta, TimeZone};
-use chrono_tz::{TZ_VARIANTS, Tz};
 use model::error::missing;
 use model::{Code, Error, Result};
+use zones::Zone;
 
 /// The longest time without a 29th of February.
 const DAYS_MAX: usize = 8 * 366 + 1;
@@ -67,7 +67,7 @@ pub struct Cron {
     weekdays: u64,
     /// Where both days and weekdays are named, either is enough, as in POSIX.
     takes_either: bool,
-    zone: Tz,
+    zone: Zone,
 }
 
 impl Cron {
@@ -77,8 +77,7 @@ impl Cron {
         if words.len() != FIELDS.len() {
             return Err(wrong(format!("\"{line}\" has {} fields, not 5", words.len())));
         }
-        let known = TZ_VARIANTS.iter().find(|known| known.name().eq_ignore_ascii_case(zone));
-        let no_zone = || missing(Code::Argument, "time zone", zone, TZ_VARIANTS.iter().map(|known| known.name()));
+        let no_zone = || missing(Code::Argument, "time zone", zone, zones::names());
         let set = |at: usize| FIELDS[at].read(words[at]);
         let cron = Cron {
             minutes: set(0)?,
@@ -88,7 +87,7 @@ impl Cron {
             // Sunday is both 0 and 7.
             weekdays: set(4).map(|bits| bits | bits >> 7)?,
             takes_either: !words[2].starts_with('*') && !words[4].starts_with('*'),
-            zone: *known.ok_or_else(no_zone)?,
+            zone: zones::find(zone).ok_or_else(no_zone)?,
         };
         cron.next_after(0).map(|_| cron).ok_or_else(|| wrong(format!("\"{line}\" names a day that never comes")))
     }

@@ -23,13 +23,14 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshots();
-    write_map_len(out, 16);
+    write_map_len(out, 17);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
     text(out, "leader", leader);
     number(out, "catalog_version", state.version);
     number(out, "format", state.format.0.into());
+    text(out, "tzdata", Some(zones::version()));
     number(out, "raft_term", raft.term);
     number(out, "raft_applied", node.raft.applied());
     number(out, "raft_first_index", raft.first_index);

@@ -95,7 +95,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
         // That is one transaction already.
         Some(running) if running.task.is_some() => return body().map_err(|error| running.breaks(error)),
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
-        None => {}
+        None => door::check_no_transaction("picodata.atomic")?,
     }
     let ended = storage::get()?.run_steps(|steps| within(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
@@ -222,7 +222,10 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
 
 /// Errors: `InvalidStatement` for a function that can not be part of the running fiber's transaction, if it has one.
 fn admits(function: &str) -> Result<()> {
-    let Some(running) = running().filter(|_| !FUNCTIONS.contains(&function)) else { return Ok(()) };
+    let Some(running) = running() else { return door::check_no_transaction(function) };
+    if FUNCTIONS.contains(&function) {
+        return Ok(());
+    }
     if running.task.is_some() {
         let refused = || running.breaks(not_in_task(&format!("{function} was called")));
         return if FUNCTIONS_OF_TASKS.contains(&function) { Ok(()) } else { Err(refused()) };

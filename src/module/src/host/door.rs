@@ -9,6 +9,7 @@ use super::error;
 use super::guard;
 use super::parts::{self, Arrived};
 use super::session;
+use super::txn;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -58,7 +59,7 @@ impl Door {
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.admits) {
             observer(self.name, call.args);
         }
-        let besides = if self.admits.is_some() { RESTRICTION.get() } else { None };
+        let besides = self.admits.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
         let mut admissions = self.admits.into_iter().chain(besides);
         let admitted = admissions.try_for_each(|admits| admits(self.name));
         admitted.and_then(|()| handler(call)).inspect_err(|error| {
@@ -84,7 +85,18 @@ thread_local! {
     static RESTRICTION: Cell<Option<Admission>> = const { Cell::new(None) };
 }
 
-/// Has `admits` asked of every function for users besides its own admission, or no more.
+/// Errors: `InvalidStatement` within a transaction that the caller began with Tarantool's own functions. A request would
+/// abort it by waiting, or fail, depending on where its rows are.
+pub fn check_no_transaction(function: &str) -> Result<()> {
+    const LOCAL: [&str; 5] =
+        ["picodata.bucket_id", "picodata.help", "picodata.options", "picodata.settings", "picodata.status"];
+    match txn::is_active() && !LOCAL.contains(&function) {
+        true => Err(txn::refusal_in_box_transaction(function)),
+        false => Ok(()),
+    }
+}
+
+/// Has `admits` asked of every function for users in place of `check_no_transaction`, or no more.
 pub fn restrict(admits: Option<Admission>) {
     RESTRICTION.set(admits);
 }

@@ -62,8 +62,8 @@ pub fn say_last(text: &str) {
 }
 
 /// `place` is the file and line of the record, which Tarantool shows with warnings and errors.
-fn say(level: c_int, place: (&str, u32), mut text: String) {
-    text.retain(|c| c != '\0');
+fn say(level: c_int, place: (&str, u32), text: String) {
+    let text = one_line(text);
     let (file, line) = place;
     let file = file.rsplit('/').next().unwrap_or_default();
     let (Ok(text), Ok(file)) = (CString::new(text), CString::new(file)) else { return };
@@ -73,4 +73,15 @@ fn say(level: c_int, place: (&str, u32), mut text: String) {
             say(level, file.as_ptr(), line as c_int, std::ptr::null(), c"%s".as_ptr(), text.as_ptr());
         }
     }
+}
+
+/// Escapes line breaks and other control characters: messages quote users' values, which must not pass for log records.
+fn one_line(text: String) -> String {
+    let is_escaped = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
+    if !text.contains(is_escaped) {
+        return text;
+    }
+    let mut line = String::with_capacity(text.len() + 16);
+    text.chars().for_each(|c| if is_escaped(c) { line.extend(c.escape_default()) } else { line.push(c) });
+    line
 }

@@ -49,6 +49,22 @@ pub fn remember() {
     }
 }
 
+/// Raises the soft limit of open files to the hard one. A shell's is 1,024, and each connection takes one: beyond the
+/// limit Tarantool floods its log and can not write snapshots.
+pub fn raise_open_files_limit() {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: both calls get a pointer to one struct that outlives them.
+    let is_raised = unsafe {
+        libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) == 0 && {
+            limit.rlim_cur = limit.rlim_max;
+            libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) == 0
+        }
+    };
+    if !is_raised {
+        log::warn!("the limit of open files could not be raised: {}", std::io::Error::last_os_error());
+    }
+}
+
 fn read() -> Option<Beginning> {
     let program = CString::new(std::fs::read_link("/proc/self/exe").ok()?.into_os_string().into_vec()).ok()?;
     let line = std::fs::read("/proc/self/cmdline").ok()?;

@@ -16,6 +16,9 @@ local ADMIN_ID, PUBLIC_ROLE_ID = 1, 2
 local EXECUTE_RIGHT = 4
 --- Spaces with smaller numbers are Tarantool's own.
 local USER_SPACE_ID_FIRST = 512
+--- Spaces with larger numbers are applications' own.
+local TABLE_IDS_END = 500000000
+local PICODATA_ERROR_FIRST = 20000
 
 ffi.cdef [[
     struct sql;
@@ -259,6 +262,18 @@ local function close_public_role()
     end
 end
 
+--- Has spaces that applications create without an id numbered far above the tables, which count up from 1024. Tarantool
+--- 2.6 continues from a counter, later versions from the largest id in use.
+local function reserve_table_ids()
+    if box.space[TABLE_IDS_END] == nil then
+        box.schema.space.create('_pico_table_ids_end', {id = TABLE_IDS_END})
+    end
+    local counter = box.space._schema:get('max_id')
+    if counter ~= nil and counter[2] < TABLE_IDS_END then
+        box.space._schema:replace({'max_id', TABLE_IDS_END})
+    end
+end
+
 --- Makes users, functions and our own spaces where they are missing. Runs on a writable instance; replicas receive
 --- the result. `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
 --- spaces = {{id=, name=, is_local=, format=, parts=}, ...}.
@@ -288,7 +303,21 @@ function setup.create(spec)
             made:create_index('primary', {parts = space.parts})
         end
     end
+    reserve_table_ids()
     box.commit()
+end
+
+--- Has Tarantool load the library of each package now. It copies a library to the temporary folder at the first call,
+--- which would fail once that disk is full. The functions refuse to be called without arguments, or only read.
+function setup.load_libraries()
+    for _, name in ipairs({'options', 'crud.len', 'peer.batch', 'role.call', 'schedule.drop', 'task.get'}) do
+        local func = box.func['picodata.' .. name]
+        local _, failure = pcall(func and func.call, func, {})
+        local is_from_tarantool = type(failure) == 'cdata' and failure.code < PICODATA_ERROR_FIRST
+        if is_from_tarantool then
+            error(failure)
+        end
+    end
 end
 
 --- Wrong passwords by user and address: how many there were, and when the last. Two generations: the older one goes

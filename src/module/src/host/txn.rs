@@ -17,6 +17,8 @@ pub struct Transaction {
 
 /// Tarantool's number for a transaction whose fiber let others run.
 const ENDED_BY_YIELD: u32 = 154;
+/// The transaction id of a fiber that has none.
+const NO_TRANSACTION: i64 = -1;
 
 thread_local! {
     static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
@@ -39,6 +41,20 @@ pub fn has_yielded(error: &Error) -> bool {
 pub fn is_foreign() -> bool {
     // SAFETY: reads a field of the running fiber.
     unsafe { own::box_txn_id() != OURS.get() }
+}
+
+/// Whether the running fiber is in a transaction.
+#[inline]
+pub fn is_active() -> bool {
+    // SAFETY: reads a field of the running fiber.
+    unsafe { own::box_txn_id() != NO_TRANSACTION }
+}
+
+/// The error for a request that is made within a transaction of Tarantool.
+pub fn refusal_in_box_transaction(function: &str) -> Error {
+    let message = format!("{function} can not be called within box.begin or box.atomic");
+    Error::new(Code::InvalidStatement, message)
+        .with_hint("use picodata.atomic for a transaction: Tarantool's own covers only the spaces of this instance")
 }
 
 impl Transaction {

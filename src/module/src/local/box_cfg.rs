@@ -80,7 +80,13 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
 }
 
 /// Lets clients connect, which find users and functions in place.
+///
+/// Errors: `Storage` when Tarantool can not load the libraries of the functions, or listen.
 pub fn listen(config: &Config) -> Result<()> {
+    setup::call("load_libraries", &[0x90]).map_err(|error| {
+        let hint = "set TMPDIR to a folder that has room and is not mounted noexec";
+        error.about("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
+    })?;
     let mut listen = Options::default();
     listen.text("listen", &config.listen.to_string());
     call("configure", &listen.finish())

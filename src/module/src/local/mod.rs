@@ -8,4 +8,5 @@ pub mod full;
 pub mod memory;
 pub mod notes;
 pub mod restart;
+pub mod tzdata;
 pub mod uuid;

@@ -67,6 +67,8 @@ pub fn start(options: &[u8]) -> Result<()> {
     let folder = Rc::new(Folder::open(&config.data_dir)?);
     box_cfg::open_log(&config, folder.path())?;
     folder.warn_if_open();
+    crate::host::process::raise_open_files_limit();
+    crate::local::tzdata::load();
     if let Some(path) = &config.audit {
         audit::open(&folder.path().join(path), &config.name)?;
     }

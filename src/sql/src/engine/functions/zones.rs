@@ -10,12 +10,11 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
-use datafusion::arrow::array::timezone::Tz;
+use chrono::{DateTime, Offset};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{
     DataType, Field, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, TimeUnit, TimestampMicrosecondType,
 };
-use datafusion::arrow::temporal_conversions::as_datetime_with_timezone;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND};
@@ -147,7 +146,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 enum Zone {
     /// Microseconds east of Greenwich.
     Fixed(i64),
-    Named(Tz),
+    Named(::zones::Zone),
 }
 
 impl Zone {
@@ -166,9 +165,7 @@ impl Zone {
         if let Some(seconds) = west_of_greenwich(name) {
             return Ok(Zone::Fixed(-seconds * MICROS_PER_SECOND));
         }
-        let spellings = [name.to_owned(), name.to_uppercase(), capitalised(name)];
-        let named = spellings.iter().filter(|name| name.starts_with(char::is_alphabetic)).find_map(|n| n.parse().ok());
-        named.map(Zone::Named).ok_or_else(|| {
+        ::zones::find(name).map(Zone::Named).ok_or_else(|| {
             let error = Error::new(Code::ValueOutOfRange, format!("time zone \"{name}\" is not known"));
             wrap(error.with_hint("write it as 'Europe/Berlin', 'UTC', or as INTERVAL '2 hours'"))
         })
@@ -182,8 +179,8 @@ impl Zone {
         match self {
             Zone::Fixed(offset) => moment.checked_add(*offset),
             Zone::Named(zone) => {
-                let at = as_datetime_with_timezone::<TimestampMicrosecondType>(moment, *zone)?;
-                Some(at.naive_local().and_utc().timestamp_micros())
+                let offset = DateTime::from_timestamp_micros(moment)?.with_timezone(zone).offset().fix();
+                moment.checked_add(i64::from(offset.local_minus_utc()) * MICROS_PER_SECOND)
             }
         }
     }
@@ -220,17 +217,6 @@ fn west_of_greenwich(name: &str) -> Option<i64> {
         seconds += digits.parse::<i64>().ok().filter(|number| is_number && *number <= max)? * unit;
     }
     fields.next().is_none().then_some(sign * seconds)
-}
-
-/// `europe/berlin` as `Europe/Berlin`.
-fn capitalised(name: &str) -> String {
-    let mut is_first = true;
-    let letter = |c: char| {
-        let letter = if is_first { c.to_ascii_uppercase() } else { c.to_ascii_lowercase() };
-        is_first = !c.is_ascii_alphabetic();
-        letter
-    };
-    name.chars().map(letter).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 pub mod balance;
 pub mod dialect;
 pub mod literal;
+mod operators;
 pub mod parts;
 pub mod position;
 pub mod types;

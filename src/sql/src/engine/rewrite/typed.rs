@@ -6,6 +6,7 @@
 //! | `a AT TIME ZONE z`                | `timezone(z, a)`                                       |
 //! | `x'61'`                           | `CAST(x'61' AS BYTEA)`: the type that columns have     |
 //! | `- INTERVAL '1 day 2 hours'`      | `- (INTERVAL ...)`, which is of both numbers           |
+//! | `@ a`, `~ a`, the signs of roots  | `abs(a)`, `a # -1`, `sqrt(a)`, `cbrt(a)`               |
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
 //! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: the engine counts from the end |
@@ -34,6 +35,19 @@ pub fn respelled(expr: &Expr) -> Option<Expr> {
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
         Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } if matches!(**inner, Expr::Interval(_)) => {
             Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(Expr::Nested(inner.clone())) }
+        }
+        Expr::UnaryOp { op, expr: operand } => {
+            let operand = operand.as_ref();
+            match op {
+                UnaryOperator::PGAbs => call("abs", vec![operand.clone()]),
+                UnaryOperator::PGSquareRoot => call("sqrt", vec![operand.clone()]),
+                UnaryOperator::PGCubeRoot => call("cbrt", vec![operand.clone()]),
+                UnaryOperator::BitwiseNot => {
+                    let all_bits = cast(literal::expression(&model::Value::Integer(-1)), DataType::SmallInt(None));
+                    binary(operand.clone(), BinaryOperator::PGBitwiseXor, all_bits)
+                }
+                _ => return None,
+            }
         }
         Expr::Function(function) => {
             let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return None };

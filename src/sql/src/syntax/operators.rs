@@ -1,0 +1,353 @@
+//! Operators whose precedence in the parser differs from PostgreSQL's, and how they are parsed instead.
+//!
+//! | as written                     | the parser's own reading          | ours                               |
+//! |--------------------------------|-----------------------------------|------------------------------------|
+//! | `a IS DISTINCT FROM b AND c`   | `a IS DISTINCT FROM (b AND c)`    | `(a IS DISTINCT FROM b) AND c`     |
+//! | `NOT EXISTS (q) IS NULL`       | `(NOT EXISTS (q)) IS NULL`        | `NOT (EXISTS (q) IS NULL)`         |
+//! | `a = b ~ c`                    | `(a = b) ~ c`                     | `a = (b ~ c)`                      |
+//! | `a = ANY (q)::text`            | `a = ANY ((q)::text)`             | `(a = ANY (q))::text`              |
+//! | `- a ^ b`                      | `- (a ^ b)`                       | `(- a) ^ b`                        |
+//! | `~ a + b`                      | `(~ a) + b`                       | `~ (a + b)`                        |
+//! | `a LIKE b ESCAPE '!'::text`    | `(a LIKE b ESCAPE '!')::text`     | refused                            |
+//! | `a ISNULL`                     | a column named `isnull`           | `a IS NULL`                        |
+//! | `a::text COLLATE "C"`          | refused                           | `(a::text) COLLATE "C"`            |
+//! | `a BETWEEN b = c AND d`        | refused                           | `a BETWEEN (b = c) AND d`          |
+//! | `a IN ((q), 7)`                | refused                           | a list that begins with a subquery |
+//! | `a member`                     | refused                           | a column named `member`            |
+//!
+//! Views and constraints are stored as texts that were printed from their trees, with the parentheses that their authors
+//! wrote and no others. So every tree that is built here has to print as a text that is parsed to the same tree.
+
+use crate::syntax::is_bare;
+use generics::walk;
+use model::Error;
+use sqlparser::ast::{Expr, Query, SetExpr, UnaryOperator};
+use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
+
+type Parsed<T = Expr> = Result<T, ParserError>;
+
+/// With this precedence an operand takes every operator that follows it.
+const LOWEST: u8 = 0;
+/// With this one it takes none.
+const HIGHEST: u8 = u8::MAX;
+
+/// The depth of a left operand that may be copied.
+const COPY_DEPTH_MAX: usize = 2_048;
+/// How often one part of an expression may be copied, by operators inside one another.
+const COPIES_MAX: usize = 16;
+/// Parentheses around a subquery that is the first of a list.
+const PARENTHESES_MAX: usize = 16;
+
+fn level(precedence: Precedence) -> u8 {
+    PostgreSqlDialect {}.prec_value(precedence)
+}
+
+/// The precedence of `~`, `~~` and their variants. PostgreSQL has them on the level of `||`; here they are just below it,
+/// because existing programs and views rely on `a ~ '^' || b` matching against the concatenation.
+fn pattern_level() -> u8 {
+    level(Precedence::PgOther) - 1
+}
+
+fn token<'p>(parser: &'p Parser, at: usize) -> &'p Token {
+    &parser.peek_nth_token_ref(at).token
+}
+
+fn keyword(parser: &Parser, at: usize) -> Keyword {
+    match token(parser, at) {
+        Token::Word(word) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+fn is_isnull(token: &Token) -> bool {
+    matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"))
+}
+
+/// The precedence of the next token as an infix or postfix operator; None where the parser's own is right.
+pub fn precedence(parser: &Parser) -> Option<u8> {
+    use Keyword as K;
+    let ends_item = || {
+        matches!(token(parser, 1), Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
+            || keyword(parser, 1) == K::FROM
+    };
+    match token(parser, 0) {
+        Token::Tilde
+        | Token::TildeAsterisk
+        | Token::ExclamationMarkTilde
+        | Token::ExclamationMarkTildeAsterisk
+        | Token::DoubleTilde
+        | Token::DoubleTildeAsterisk
+        | Token::ExclamationMarkDoubleTilde
+        | Token::ExclamationMarkDoubleTildeAsterisk => Some(pattern_level()),
+        word if is_isnull(word) => Some(level(Precedence::Is)),
+        // Operators of other dialects are names of columns in PostgreSQL.
+        Token::Word(word) => match word.keyword {
+            K::OPERATOR if *token(parser, 1) == Token::LParen => Some(level(Precedence::PgOther)),
+            K::MEMBER if keyword(parser, 1) == K::OF => None,
+            K::OPERATOR | K::MEMBER | K::MATCH | K::DIV => Some(LOWEST),
+            K::XOR | K::REGEXP | K::RLIKE if ends_item() => Some(LOWEST),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Parses a prefix operator with its operand; None where the parser's own reading is right.
+pub fn prefix(parser: &mut Parser) -> Option<Parsed> {
+    if keyword(parser, 0) == Keyword::NOT && keyword(parser, 1) == Keyword::EXISTS {
+        parser.advance_token();
+        return Some(parser.parse_subexpr(level(Precedence::UnaryNot)).map(|operand| match operand {
+            Expr::Exists { subquery, negated } => Expr::Exists { subquery, negated: !negated },
+            operand => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) },
+        }));
+    }
+    let op = unary(token(parser, 0))?;
+    parser.advance_token();
+    // Prefix operators are printed without a space, so `- -a` would become a comment and `~ ~a` another operator.
+    let would_merge = match unary(token(parser, 0)) {
+        None | Some(UnaryOperator::Plus) => false,
+        Some(UnaryOperator::Minus) => op == UnaryOperator::Minus,
+        Some(_) => true,
+    };
+    let is_sign = matches!(op, UnaryOperator::Minus | UnaryOperator::Plus);
+    let operand = parser.parse_subexpr(level(if is_sign { Precedence::AtTz } else { Precedence::PgOther }));
+    let operand = operand.map(|expr| if would_merge { Expr::Nested(Box::new(expr)) } else { expr });
+    Some(operand.map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }))
+}
+
+fn unary(token: &Token) -> Option<UnaryOperator> {
+    Some(match token {
+        Token::Minus => UnaryOperator::Minus,
+        Token::Plus => UnaryOperator::Plus,
+        Token::Tilde => UnaryOperator::BitwiseNot,
+        Token::AtSign => UnaryOperator::PGAbs,
+        Token::PGSquareRoot => UnaryOperator::PGSquareRoot,
+        Token::PGCubeRoot => UnaryOperator::PGCubeRoot,
+        _ => return None,
+    })
+}
+
+/// Parses the infix or postfix operator after `left`, which has this precedence; None where the parser's own reading is right.
+pub fn infix(parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Parsed> {
+    use Keyword as K;
+    if precedence == LOWEST || precedence == HIGHEST {
+        // `quantified` has handed the operator back to the parser.
+        return None;
+    }
+    if has_escape(left) && precedence > level(Precedence::Like) {
+        return Some(parser.expected_ref("nothing but a literal after ESCAPE", parser.peek_token_ref()));
+    }
+    let not = usize::from(keyword(parser, 0) == K::NOT);
+    let is_quantified = matches!(keyword(parser, not + 1), K::ANY | K::SOME | K::ALL)
+        && *token(parser, not + 2) == Token::LParen;
+    let parse: fn(&mut Parser, Box<Expr>) -> Parsed = match keyword(parser, not) {
+        K::IS if keyword(parser, 1 + usize::from(keyword(parser, 1) == K::NOT)) == K::DISTINCT => distinct_from,
+        K::BETWEEN => between,
+        K::COLLATE => collate,
+        K::LIKE | K::ILIKE if is_quantified => like_quantified,
+        _ if is_isnull(token(parser, 0)) => is_null,
+        _ if [level(Precedence::Eq), pattern_level()].contains(&precedence) && is_quantified => quantified,
+        K::IN if begins_with_scalar(parser, not + 1) => in_list,
+        _ => return None,
+    };
+    Some(copy(left).and_then(|left| parse(parser, left)))
+}
+
+fn has_escape(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::Like { escape_char: Some(_), .. }
+            | Expr::ILike { escape_char: Some(_), .. }
+            | Expr::SimilarTo { escape_char: Some(_), .. }
+    )
+}
+
+/// The parser only lends the left operand to a dialect, so it has to be copied. A copy recurses, and a chain of operators
+/// copies its first operand once for each of them: both are bounded here.
+fn copy(operand: &Expr) -> Parsed<Box<Expr>> {
+    walk::read(operand, &mut Nesting::default()).map_err(|_| ParserError::RecursionLimitExceeded)?;
+    Ok(Box::new(operand.clone()))
+}
+
+/// The expressions around the present place of a walk.
+#[derive(Default)]
+struct Nesting {
+    depth: usize,
+    copies: usize,
+}
+
+impl walk::Read for Nesting {
+    fn enter_expr(&mut self, expr: &Expr) -> model::Result<()> {
+        self.depth += 1;
+        self.copies += usize::from(may_have_copied(expr));
+        if self.depth > COPY_DEPTH_MAX || self.copies > COPIES_MAX {
+            return Err(Error::internal("an operand is too deep to be copied"));
+        }
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &Expr) -> model::Result<()> {
+        self.depth -= 1;
+        self.copies -= usize::from(may_have_copied(expr));
+        Ok(())
+    }
+}
+
+/// Whether `infix` builds expressions of this kind.
+fn may_have_copied(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::IsDistinctFrom(..)
+            | Expr::IsNotDistinctFrom(..)
+            | Expr::IsNull(_)
+            | Expr::Between { .. }
+            | Expr::Collate { .. }
+            | Expr::Like { .. }
+            | Expr::ILike { .. }
+            | Expr::AnyOp { .. }
+            | Expr::AllOp { .. }
+            | Expr::InList { .. }
+            | Expr::InSubquery { .. }
+    )
+}
+
+/// An operand that ends at AND and OR.
+fn up_to_and(parser: &mut Parser) -> Parsed<Box<Expr>> {
+    parser.parse_subexpr(level(Precedence::UnaryNot)).map(Box::new)
+}
+
+fn distinct_from(parser: &mut Parser, left: Box<Expr>) -> Parsed {
+    parser.expect_keyword_is(Keyword::IS)?;
+    let negated = parser.parse_keyword(Keyword::NOT);
+    parser.expect_keywords(&[Keyword::DISTINCT, Keyword::FROM])?;
+    let right = up_to_and(parser)?;
+    Ok(if negated { Expr::IsNotDistinctFrom(left, right) } else { Expr::IsDistinctFrom(left, right) })
+}
+
+fn is_null(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
+    parser.advance_token();
+    Ok(Expr::IsNull(expr))
+}
+
+fn between(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
+    let negated = parser.parse_keyword(Keyword::NOT);
+    parser.expect_keyword_is(Keyword::BETWEEN)?;
+    let low = up_to_and(parser)?;
+    parser.expect_keyword_is(Keyword::AND)?;
+    let high = Box::new(parser.parse_subexpr(level(Precedence::Between))?);
+    Ok(Expr::Between { expr, negated, low, high })
+}
+
+fn collate(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
+    parser.expect_keyword_is(Keyword::COLLATE)?;
+    Ok(Expr::Collate { expr, collation: parser.parse_object_name(false)? })
+}
+
+/// `a = ANY (...)` ends with its parenthesis. The parser applies the precedence that it is given to an array inside the
+/// parentheses, but to a subquery together with them.
+#[allow(clippy::boxed_local, reason = "it has the signature of the other operators")]
+fn quantified(parser: &mut Parser, left: Box<Expr>) -> Parsed {
+    let is_subquery = matches!(keyword(parser, 3), Keyword::SELECT | Keyword::WITH);
+    parser.parse_infix(*left, if is_subquery { HIGHEST } else { LOWEST })
+}
+
+/// `a LIKE ANY (...)` ends with its parenthesis too. `ALL (...)` stays a call, as in the parser's own trees.
+fn like_quantified(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
+    let negated = parser.parse_keyword(Keyword::NOT);
+    let ignores_case = parser.expect_one_of_keywords(&[Keyword::LIKE, Keyword::ILIKE])? == Keyword::ILIKE;
+    let any = parser.parse_one_of_keywords(&[Keyword::ANY, Keyword::SOME]).is_some();
+    let pattern = Box::new(parser.parse_subexpr(HIGHEST)?);
+    let escape_char = parser.parse_escape_char()?;
+    Ok(match ignores_case {
+        true => Expr::ILike { negated, any, expr, pattern, escape_char },
+        false => Expr::Like { negated, any, expr, pattern, escape_char },
+    })
+}
+
+/// Whether a list in parentheses, `skipped` tokens ahead, begins with a query in parentheses of its own that is not all of it.
+fn begins_with_scalar(parser: &mut Parser, skipped: usize) -> bool {
+    use Keyword as K;
+    let opens = |at: &usize| parser.peek_nth_token_ref(skipped + at).token == Token::LParen;
+    let opened = (0..PARENTHESES_MAX).take_while(opens).count();
+    let first = &parser.peek_nth_token_ref(skipped + opened).token;
+    if opened < 2
+        || !matches!(first, Token::Word(word) if matches!(word.keyword, K::SELECT | K::WITH | K::VALUES | K::TABLE))
+    {
+        return false;
+    }
+    let mut is_scalar = false;
+    // Fails whatever it finds, so that the parser goes back to where it was.
+    let _ = parser.maybe_parse(|ahead| -> Result<(), ParserError> {
+        (0..skipped + opened).for_each(|_| ahead.advance_token());
+        let mut depth = opened - 1;
+        while depth > 0 {
+            ahead.advance_token();
+            match ahead.get_current_token().token {
+                Token::LParen => depth += 1,
+                Token::RParen => depth -= 1,
+                Token::EOF => break,
+                _ => {}
+            }
+        }
+        is_scalar = depth == 0 && ahead.peek_token_ref().token != Token::RParen;
+        Err(ParserError::ParserError(String::new()))
+    });
+    is_scalar
+}
+
+/// `a IN ((SELECT ...), 7)`: the parser itself takes a list that begins like that for a subquery.
+fn in_list(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
+    let negated = parser.parse_keyword(Keyword::NOT);
+    parser.expect_keyword_is(Keyword::IN)?;
+    parser.expect_token(&Token::LParen)?;
+    let list = match parser.maybe_parse(|p| p.parse_query())? {
+        Some(subquery) if parser.peek_token_ref().token == Token::RParen => {
+            parser.advance_token();
+            return Ok(Expr::InSubquery { expr, subquery, negated });
+        }
+        Some(query) => {
+            let mut first = scalar(*query).map_or_else(|| parser.expected_ref(")", parser.peek_token_ref()), Ok)?;
+            loop {
+                match parser.get_next_precedence()? {
+                    0 => break,
+                    precedence => first = parser.parse_infix(first, precedence)?,
+                }
+            }
+            let mut list = vec![first];
+            if parser.consume_token(&Token::Comma) {
+                list.extend(parser.parse_comma_separated(Parser::parse_expr)?);
+            }
+            list
+        }
+        None => parser.parse_comma_separated(Parser::parse_expr)?,
+    };
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::InList { expr, list, negated })
+}
+
+/// A query in parentheses with nothing after them is a value.
+fn scalar(query: Query) -> Option<Expr> {
+    let is_bare = is_bare(&query);
+    match *query.body {
+        SetExpr::Query(inner) if is_bare => Some(Expr::Subquery(inner)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::front::parse;
+    use model::Code;
+
+    #[test]
+    fn operands_that_would_be_copied_too_often_or_too_deeply_are_refused() {
+        let chain = vec!["a"; 10_000].join(" OR ");
+        for condition in [format!("a{}", " ISNULL".repeat(1_000)), format!("({chain}) IS DISTINCT FROM b")] {
+            assert_eq!(parse(&format!("SELECT {condition}")).unwrap_err().code, Code::LimitExceeded);
+        }
+        assert!(parse(&format!("SELECT {}", vec!["a IS DISTINCT FROM b"; 1_000].join(" OR "))).is_ok());
+    }
+}

@@ -182,9 +182,8 @@ def test_what_tarantool_crud_takes_is_taken(cluster):
     result = d.call("crud.select", "taken", None, {"fields": ["name", "id"]})
     cut = d.call("crud.cut_rows", result["rows"], result["metadata"], ["name"])
     assert (cut["metadata"], cut["rows"]) == ([{"name": "name", "type": "text"}], [["x"], [None]])
-    for function in ("select", "count"):
-        code, message = error_of(d.call, f"crud.{function}", "taken", None, {"bucket_id": 1})
-        assert code == UNSUPPORTED and "bucket_id" in message
+    assert len(rows(d, "crud.select", "taken", None, {"bucket_id": 1})) == 2, "the option is ignored"
+    assert d.call("crud.count", "taken", None, {"bucket_id": 1}) == 2
 
 
 def test_rows_of_some_columns_can_be_continued(cluster, table):

@@ -147,7 +147,7 @@ def expected(server):
 
 
 def differences(instance, texts, expected):
-    """The texts with other values than PostgreSQL's. They go through a view, which is parsed, printed and parsed again."""
+    """The texts with other values than PostgreSQL's. They go through a view, which is printed and parsed again."""
     try:
         instance.sql(f"CREATE VIEW pairs AS {query(texts)}")
         try:

@@ -25,7 +25,7 @@ impl State {
         match &mut completed {
             Alteration::AddColumn { column } => complete_column(table, column)?,
             Alteration::DropColumn { column } => check_unused_column(table, column)?,
-            Alteration::RenameColumn { from, to } => {
+            Alteration::RenameColumn { from, to, .. } => {
                 table.require_column(from)?;
                 check_new_column(table, to)?;
             }

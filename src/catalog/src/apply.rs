@@ -132,6 +132,10 @@ impl State {
             Op::SetWeight { replicaset, weight } => self.set_weight(replicaset, (*weight, self.has_tiers()), version),
             Op::AddTier { tier } => self.add_tier(tier, version),
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
+            // Older builds skip the fields that they do not know, and all builds have to apply the entry alike.
+            Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_7 => {
+                self.schema_prepare((index, *by), &change.clone().without_descriptions(), *timeout_ms, version)
+            }
             Op::SchemaPrepare { change, timeout_ms, by } => {
                 self.schema_prepare((index, *by), change, *timeout_ms, version)
             }

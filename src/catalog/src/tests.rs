@@ -56,6 +56,7 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
         durability: Durability::Replicated,
@@ -251,7 +252,7 @@ fn alteration(c: u8) -> Alteration {
         0 => Alteration::AddColumn { column: Column::new("more", ColumnType::Text, true) },
         1 | 8 if c > 127 => Alteration::Convert { column, ty: ColumnType::Boolean, using: program },
         1 => Alteration::DropColumn { column },
-        2 => Alteration::RenameColumn { from: column, to: "other".into() },
+        2 => Alteration::RenameColumn { from: column, to: "other".into(), check_texts: Vec::new() },
         3 => Alteration::RenameTable { to: format!("t{}", c % 4) },
         4 => {
             let generated = Generated::NextOf { name: format!("s{}", c / 9 % 2), sequence: Sequence::default() };

@@ -152,8 +152,8 @@ fn read_metadata(bytes: &[u8]) -> Result<Vec<(&str, &[u8])>> {
 
 fn write_shown(layout: &Layout, position: usize, field: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let cell = layout.cells[position];
-    if cell.is_temporal() {
-        Value::read_stored(&mut Reader::new(field), cell.ty)?.write_shown(out);
+    if cell.is_converted_for_clients() {
+        Value::read_stored(&mut Reader::new(field), cell.ty)?.write_result(out);
     } else {
         out.extend_from_slice(field);
     }

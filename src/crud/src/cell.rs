@@ -6,7 +6,7 @@
 
 use crate::json;
 use model::msgpack::Reader;
-use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal};
+use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal, text};
 use std::cmp::Ordering;
 
 /// The double that is kept without its sign.
@@ -23,7 +23,12 @@ impl Cell {
         Self { ty }
     }
 
-    /// Whether users read something else than box stores.
+    /// Whether clients get other bytes than box stores.
+    pub fn is_converted_for_clients(self) -> bool {
+        self.is_temporal() || matches!(self.ty, ColumnType::Decimal { scale: 2.., .. })
+    }
+
+    /// Whether box stores integers that users read as dates or times.
     pub fn is_temporal(self) -> bool {
         use ColumnType::*;
         matches!(self.ty, Date | Time | Timestamp | TimestampTz)
@@ -72,13 +77,14 @@ impl Cell {
     }
 
     /// Consumes a value as a program sends it. A map or an array for a JSON column becomes its text. A string for VARBINARY
-    /// is its bytes as they are: Lua has no other form for them.
+    /// is its bytes as they are: Lua has no other form for them. A string for a number or a boolean is read as one.
     ///
     /// Errors: `WrongType`, `Argument`.
     pub fn read(self, reader: &mut Reader<'_>) -> Result<Value> {
         match (self.ty, reader.peek()?) {
             (ColumnType::Json, 0x80..=0x9f | 0xdc..=0xdf) => json::text_of(reader).map(Value::Text),
             (ColumnType::Varbinary, marker) if is_text(marker) => Ok(Value::Bytes(reader.str_bytes()?.to_vec())),
+            (ty, marker) if is_text(marker) && text::is_read_in_statements(ty) => text::read(reader.str()?, ty),
             _ => reader.value(),
         }
     }
@@ -229,7 +235,11 @@ mod tests {
                 Value::Text(text) if ty == ColumnType::Varbinary => Value::Bytes(text.into_bytes()),
                 value => value,
             };
-            let coerced = value.coerce(ty).and_then(|v| Cell::new(ty).check_json(&v).map(|()| v));
+            let kept = match value {
+                Value::Text(written) if text::is_read_in_statements(ty) => text::read(&written, ty),
+                value => value.coerce(ty),
+            };
+            let coerced = kept.and_then(|v| Cell::new(ty).check_json(&v).map(|()| v));
             match coerced {
                 Ok(kept) => {
                     kept.write_stored(&mut long_way);

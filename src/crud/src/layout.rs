@@ -55,7 +55,7 @@ impl Layout {
         let is_plain = visible.len() == table.columns.len() && fills.iter().all(Vec::is_empty);
         Self {
             metadata: encode_metadata(&table, &visible),
-            is_shown_as_stored: is_plain && cells.iter().all(|cell| !cell.is_temporal()),
+            is_shown_as_stored: is_plain && cells.iter().all(|cell| !cell.is_converted_for_clients()),
             positions: visible.iter().map(|at| (table.columns[*at].name.as_str().into(), *at)).collect(),
             is_strict: table.is_checked(),
             interim: None,

@@ -102,11 +102,11 @@ pub struct Options<'a> {
     pub rollback_on_error: bool,
     /// Whether the result lists the rows that failed; without it they are an error.
     pub return_errors: bool,
-    has_bucket: bool,
 }
 
 /// Options that tarantool/crud has and that mean nothing here: taken and ignored.
 const IGNORED: &[&str] = &[
+    "bucket_id",
     "mode",
     "vshard_router",
     "fetch_latest_metadata",
@@ -159,8 +159,6 @@ impl<'a> Options<'a> {
             "stop_on_error" => self.stop_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "rollback_on_error" => self.rollback_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "return_errors" => self.return_errors = reader.bool().map_err(|_| wrong("true or false"))?,
-            // A row's bucket follows from its key, whatever is said here.
-            "bucket_id" => self.has_bucket = true,
             name if IGNORED.contains(&name) => {}
             name => {
                 let error = Error::new(Code::Argument, format!("there is no option \"{name}\""));
@@ -171,17 +169,6 @@ impl<'a> Options<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Checks the options of a search.
-    ///
-    /// Errors: `Unsupported` when it is to be one of a single bucket, whose rows are not told apart.
-    pub fn check_search(&self) -> Result<()> {
-        if !self.has_bucket {
-            return Ok(());
-        }
-        let error = Error::new(Code::Unsupported, "option \"bucket_id\" does not limit a search");
-        Err(error.with_hint("conditions on the whole sharding key ask one replicaset only"))
     }
 
     pub fn timeout_ms(&self) -> u64 {
@@ -268,9 +255,7 @@ mod tests {
         assert_eq!(error(&[("timeout", &[0xff])]), "option \"timeout\" is a number of seconds that is not negative");
         assert_eq!(error(&[("noreturn", &[1])]), "option \"noreturn\" is true or false");
         assert_eq!(read(&options(&[("timeout", &[0xc0])])), Ok(Options::default()));
-        let search = |entries: &[(&str, &[u8])]| read(&options(entries)).unwrap().check_search().map_err(|e| e.code);
-        assert_eq!(search(&[("mode", &[7])]), Ok(()));
-        assert_eq!(search(&[("bucket_id", &[7])]), Err(Code::Unsupported));
+        assert_eq!(read(&options(&[("mode", &[7]), ("bucket_id", &[7])])), Ok(Options::default()));
     }
 
     proptest! {

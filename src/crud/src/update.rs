@@ -7,7 +7,7 @@ use crate::cell::Cell;
 use crate::layout::Layout;
 use crate::row::{check_nan, null_violation, write_column};
 use model::msgpack::{self, Reader};
-use model::{Code, ColumnType, Decimal, Error, Result, Value};
+use model::{Code, ColumnType, Decimal, Error, Result, Value, text};
 
 /// The number of the first field in the operations that this module writes for Tarantool.
 pub const INDEX_BASE: i32 = 1;
@@ -114,7 +114,11 @@ fn argument(
             if !cell.ty.is_integer() {
                 return Err(does_not_apply(layout, position, operator));
             }
-            let mask = reader.uint().map_err(|_| {
+            let mask = match { *reader }.str() {
+                Ok(digits) => reader.skip().ok().and(digits.trim().parse().ok()),
+                Err(_) => reader.uint().ok(),
+            };
+            let mask = mask.ok_or_else(|| {
                 Error::new(Code::WrongType, format!("'{operator}' takes a whole number that is not negative"))
             })?;
             msgpack::write_uint(out, mask);
@@ -127,6 +131,11 @@ fn argument(
 fn operand(layout: &Layout, position: usize, cell: Cell, value: Value, out: &mut Vec<u8>) -> Result<()> {
     use ColumnType as T;
     let value = match (cell.ty, value) {
+        (ty, Value::Text(digits)) if ty.is_integer() => text::read(&digits, T::BigInt)?,
+        (T::Real | T::Double, Value::Text(digits)) => text::read(&digits, T::Double)?,
+        (T::Decimal { .. }, Value::Text(digits)) => {
+            Value::Decimal(digits.trim().parse().map_err(|_| text::unreadable(&digits, cell.ty))?)
+        }
         (ty, value @ Value::Integer(_)) if ty.is_integer() => value,
         (T::Real | T::Double, value) => value.coerce(T::Double)?,
         (T::Decimal { .. }, value @ (Value::Integer(_) | Value::Decimal(_))) => value,

@@ -38,6 +38,9 @@ impl Comparand {
             (T::Double, number) if is_number => (Value::Double(number.to_double(ty)? + 0.0), Ordering::Equal),
             (T::Real, number) if is_number => near_real(number.to_double(ty)? + 0.0),
             (T::Varchar { length } | T::Char { length }, Value::Text(text)) => near_text(text, length, ty)?,
+            (T::Date, moment @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
+                (moment.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
+            }
             (_, value) => (value.coerce(ty)?, Ordering::Equal),
         };
         Ok(Comparand { value, side })

@@ -33,6 +33,11 @@ impl Rewrites {
         self.order.get(place).copied().unwrap_or(place)
     }
 
+    /// The position of the column that the one at `successor` was converted from: they have changed places.
+    pub fn predecessor(&self, successor: usize) -> usize {
+        self.position(successor)
+    }
+
     /// Lets the last column, at `successor`, change places with the one at `position`.
     pub(crate) fn succeed(&mut self, position: usize, successor: usize) {
         let before = (0..successor).map(|place| self.position(place));

@@ -106,10 +106,24 @@ impl Decimal {
 
     /// Appends the extension's payload (without MessagePack's header).
     pub fn write_payload(self, out: &mut Vec<u8>) {
+        self.write_digits(1, out);
+    }
+
+    /// Appends the whole extension for a client, with a digit for each place after the point: npm's tarantool-driver reads
+    /// 0.05 as 0.5 without its leading zero. Stored values keep the shortest form, because vinyl hashes the bytes of keys.
+    pub fn write_result(self, out: &mut Vec<u8>) {
+        let mut payload = Vec::with_capacity(24);
+        self.write_digits(if self.unscaled == 0 { 1 } else { self.scale.into() }, &mut payload);
+        crate::msgpack::write_ext(out, EXT_TYPE, &payload);
+    }
+
+    /// Appends a payload of at least `digits_min` digits.
+    fn write_digits(self, digits_min: usize, out: &mut Vec<u8>) {
         out.push(self.scale); // A positive fixint: scales end at 38.
         let negative = self.unscaled < 0;
         let mut text = [0u8; 40];
-        let digits = digits_of(self.unscaled.unsigned_abs(), &mut text);
+        let count = digits_of(self.unscaled.unsigned_abs(), &mut text).len().max(digits_min);
+        let digits = &text[text.len().saturating_sub(count)..];
         let sign = if negative { 0x0d } else { 0x0c };
         let mut nibbles = digits.iter().copied().chain([sign]);
         if digits.len().is_multiple_of(2) {

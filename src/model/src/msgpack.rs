@@ -3,6 +3,7 @@
 
 use crate::decimal::{self, Decimal};
 use crate::error::{Code, Error, Result};
+use crate::temporal;
 use crate::value::{UUID_EXT_TYPE, Value};
 use std::borrow::Cow;
 
@@ -375,6 +376,7 @@ impl<'a> Reader<'a> {
         match ext_type {
             decimal::EXT_TYPE => Ok(Value::Decimal(Decimal::read_payload(payload)?)),
             UUID_EXT_TYPE => Ok(Value::Uuid(payload.try_into().map_err(|_| broken())?)),
+            temporal::DATETIME_EXT_TYPE => temporal::read_datetime(payload).map(Value::TimestampTz),
             other => Err(Error::new(Code::Argument, format!("MessagePack extension {other} is not an SQL value"))),
         }
     }

@@ -89,6 +89,9 @@ pub enum Alteration {
     RenameColumn {
         from: String,
         to: String,
+        /// The old and the new text of each CHECK that names the column.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        check_texts: Vec<(String, String)>,
     },
     RenameTable {
         to: String,
@@ -128,6 +131,8 @@ pub enum Alteration {
     /// For a table without rows that was made without one, as part of a batch.
     AddPrimaryKey {
         columns: Vec<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
     },
     RenameIndex {
         from: String,
@@ -230,6 +235,24 @@ impl SchemaChange {
         self.is_about_routines() || alteration.is_some_and(is_new)
     }
 
+    /// The change as builds before format 7 read it: without the name of a primary key, the type of a sequence, and the
+    /// texts of constraints after a rename. These only describe an object, so the change does not wait for the format.
+    pub fn without_descriptions(mut self) -> Self {
+        match &mut self {
+            SchemaChange::CreateTable { table } => table.primary_key_name = None,
+            SchemaChange::CreateSequence { sequence, .. } => sequence.ty = None,
+            SchemaChange::AlterTable { alteration: Alteration::AddPrimaryKey { name, .. }, .. } => *name = None,
+            SchemaChange::AlterTable { alteration: Alteration::RenameColumn { check_texts, .. }, .. } => {
+                check_texts.clear();
+            }
+            SchemaChange::Batch { changes, .. } => {
+                *changes = std::mem::take(changes).into_iter().map(Self::without_descriptions).collect();
+            }
+            _ => {}
+        }
+        self
+    }
+
     fn is_about_routines(&self) -> bool {
         matches!(
             self,
@@ -256,11 +279,19 @@ impl Alteration {
                 table.rewrites.succeed(at, successor);
                 table.rewrites.derived.insert(successor, using.clone());
             }
-            Alteration::RenameColumn { from, to } => {
+            Alteration::RenameColumn { from, to, check_texts } => {
                 let at = table.require_column(from)?;
                 table.columns[at].name.clone_from(to);
+                for check in table.checks.iter_mut().filter(|check| check.program.columns().any(|read| read == at)) {
+                    if let Some((_, new)) = check_texts.iter().find(|(old, _)| *old == check.program.text) {
+                        check.program.text.clone_from(new);
+                    }
+                }
             }
-            Alteration::AddPrimaryKey { columns } => add_primary_key(table, columns)?,
+            Alteration::AddPrimaryKey { columns, name } => {
+                add_primary_key(table, columns)?;
+                table.primary_key_name.clone_from(name);
+            }
             Alteration::RenameTable { .. } => {}
             Alteration::SetDefault { column, default, generated } => {
                 let at = table.require_column(column)?;

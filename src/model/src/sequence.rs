@@ -1,6 +1,7 @@
 //! Sequences: numbers that are given out once each in the whole cluster, in ranges that instances lease.
 
 use crate::error::{Code, Error, Result};
+use crate::types::ColumnType;
 use serde::{Deserialize, Serialize};
 
 /// The catalog's number of a sequence; never reused.
@@ -21,11 +22,14 @@ pub struct Sequence {
     pub max: i64,
     /// How many numbers an instance leases at once.
     pub cache: u32,
+    /// The type after AS in CREATE SEQUENCE, unless it is BIGINT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ty: Option<ColumnType>,
 }
 
 impl Default for Sequence {
     fn default() -> Self {
-        Self { id: 0, start: 1, increment: 1, min: 1, max: i64::MAX, cache: CACHE_DEFAULT }
+        Self { id: 0, start: 1, increment: 1, min: 1, max: i64::MAX, cache: CACHE_DEFAULT, ty: None }
     }
 }
 

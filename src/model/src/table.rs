@@ -151,6 +151,22 @@ impl Check {
             program: Program { text: format!("\"{column}\" IS NOT NULL"), steps },
         }
     }
+
+    /// The condition that no row meets, for as long as a table is getting its primary key.
+    pub fn no_rows() -> Self {
+        let program = Program { text: "FALSE".into(), steps: vec![Step::Constant(Value::Boolean(false))] };
+        Self { name: "no rows before the primary key is added".into(), program }
+    }
+
+    fn violation(&self, table: &str) -> Error {
+        if *self == Self::no_rows() {
+            let message = format!("a primary key can only be added to an empty table, and \"{table}\" would have rows");
+            return Error::new(Code::CheckViolation, message)
+                .with_hint("make another table with the key and INSERT ... SELECT into it");
+        }
+        let message = format!("a row of table \"{table}\" violates the check constraint \"{}\"", self.name);
+        Error::new(Code::CheckViolation, message).with_hint(format!("it has to meet {}", self.program.text))
+    }
 }
 
 /// A secondary index. In a sharded table it is local to each replicaset, so a unique one must contain the sharding key.
@@ -187,6 +203,9 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// Positions of the columns, in the order of the key.
     pub primary_key: Vec<usize>,
+    /// The name that its CONSTRAINT clause gave the primary key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary_key_name: Option<String>,
     pub indexes: Vec<Index>,
     pub state: TableState,
     /// What every row has to meet, the one that is being added by a pending change included.
@@ -329,6 +348,12 @@ impl Table {
         self.primary_key.iter().any(|at| self.columns[*at].hidden)
     }
 
+    /// The name of the primary key as a constraint; None for a hidden one.
+    pub fn key_name(&self) -> Option<String> {
+        let name = || self.primary_key_name.clone().unwrap_or_else(|| format!("{}_pkey", self.name));
+        (!self.has_hidden_key()).then(name)
+    }
+
     /// Whether rows must be checked for more than what box's format says.
     pub fn is_checked(&self) -> bool {
         !self.checks.is_empty()
@@ -350,10 +375,7 @@ impl Table {
         for check in &self.checks {
             // Unknown is not false.
             if check.program.evaluate(row)? == Value::Boolean(false) {
-                let message =
-                    format!("a row of table \"{}\" violates the check constraint \"{}\"", self.name, check.name);
-                return Err(Error::new(Code::CheckViolation, message)
-                    .with_hint(format!("it has to meet {}", check.program.text)));
+                return Err(check.violation(&self.name));
             }
         }
         Ok(())

@@ -63,11 +63,12 @@ pub fn format_timestamp(micros: i64, with_zone: bool) -> String {
     format!("{date} {}{zone}{era}", format_time(rest))
 }
 
-/// Reads `2013-01-31` or `2013-1-31` as days since 1970-01-01. A time behind it is left out.
+/// Reads `2013-01-31`, `2013-1-31`, `2013/1/31`, `2013.1.31` or `20130131` as days since 1970-01-01. A time behind it is
+/// left out.
 pub fn parse_date(text: &str) -> Result<i64> {
     let bad = || Error::new(Code::WrongType, format!("\"{text}\" is not a date")).with_hint("write it as 2013-01-31");
     let (date, clock) = split_clock(text);
-    let mut parts = date.splitn(3, '-');
+    let mut parts = date_parts(date).ok_or_else(bad)?.into_iter();
     let mut number = |widths: RangeInclusive<usize>| -> Option<i64> {
         let part = parts.next()?;
         (widths.contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit())).then(|| part.parse().ok()).flatten()
@@ -80,6 +81,16 @@ pub fn parse_date(text: &str) -> Result<i64> {
         return Err(bad());
     }
     Ok(days)
+}
+
+/// Year, month and day as they are written.
+fn date_parts(date: &str) -> Option<[&str; 3]> {
+    let (year, rest) = date.split_at_checked(4)?;
+    let (month, day) = match rest.chars().next()? {
+        separator @ ('-' | '/' | '.') => rest[1..].split_once(separator)?,
+        _ => rest.split_at_checked(2).filter(|_| rest.len() == 4)?,
+    };
+    Some([year, month, day])
 }
 
 /// Reads `5:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. An offset behind it is left out.
@@ -121,6 +132,28 @@ pub fn parse_timestamp(text: &str) -> Result<i64> {
 /// Reads the same as microseconds since 1970-01-01 by the clock that it shows, wherever that stands.
 pub fn parse_local_timestamp(text: &str) -> Result<i64> {
     parse_clock(text).and_then(|(clock, _)| within_calendar(clock, text))
+}
+
+/// MessagePack's extension type for Tarantool's datetime.
+pub const DATETIME_EXT_TYPE: i8 = 4;
+
+/// Reads the payload of Tarantool's datetime as microseconds since 1970-01-01 UTC. It has the seconds since then in 8 bytes,
+/// least significant first, and may go on with 4 bytes of nanoseconds and 4 that name the zone in which it is shown.
+///
+/// Errors: `Argument` for other bytes, `ValueOutOfRange`.
+pub fn read_datetime(payload: &[u8]) -> Result<i64> {
+    let malformed = || Error::new(Code::Argument, "the bytes of a datetime are malformed");
+    let (seconds, rest) = payload.split_first_chunk().ok_or_else(malformed)?;
+    let nanos = match *rest {
+        [] => 0,
+        [a, b, c, d, _, _, _, _] => u32::from_le_bytes([a, b, c, d]),
+        _ => return Err(malformed()),
+    };
+    if nanos >= 1_000_000_000 {
+        return Err(malformed());
+    }
+    let fraction = i64::from((nanos + 500) / 1_000);
+    within_calendar(i64::from_le_bytes(*seconds).saturating_mul(MICROS_PER_SECOND).saturating_add(fraction), "datetime")
 }
 
 /// An offset, or rounding, may lead out of the years that can be written again.

@@ -19,7 +19,7 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
         T::SmallInt | T::Integer | T::BigInt | T::Unsigned => integer(text, ty),
         T::Real | T::Double => double(text, ty),
         T::Decimal { .. } => Value::Decimal(decimal(text, ty)?).coerce(ty),
-        T::Varbinary => bytes(text).map(Value::Bytes),
+        T::Varbinary => Ok(Value::Bytes(bytes(text))),
         T::Uuid | T::Date | T::Time | T::Timestamp | T::TimestampTz => Value::Text(trimmed.to_owned()).coerce(ty),
         T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => Value::Text(text.to_owned()).coerce(ty),
     }
@@ -104,11 +104,16 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
+/// The bytes that a text stands for: those of `escaped_bytes`, or its own if its backslashes are no escapes (`C:\temp`).
+pub(crate) fn bytes(text: &str) -> Vec<u8> {
+    escaped_bytes(text).unwrap_or_else(|_| text.into())
+}
+
 /// Reads `\x` and pairs of hexadecimal digits as those bytes, any other text as its own, in which `\000` is a byte in octal
 /// digits and `\\` a backslash.
 ///
 /// Errors: `WrongType` for a backslash with anything else behind it.
-pub(crate) fn bytes(text: &str) -> Result<Vec<u8>> {
+pub fn escaped_bytes(text: &str) -> Result<Vec<u8>> {
     let Some(digits) = text.strip_prefix("\\x") else {
         return escaped(text.as_bytes()).ok_or_else(|| unreadable(text, ColumnType::Varbinary));
     };
@@ -187,10 +192,9 @@ mod tests {
         assert_eq!(bytes("\\x"), Ok(Value::Bytes(Vec::new())));
         assert_eq!(bytes("ü"), Ok(Value::Bytes(vec![0xc3, 0xbc])));
         assert_eq!(bytes("a\\000\\377b\\\\"), Ok(Value::Bytes(vec![b'a', 0, 255, b'b', b'\\'])));
-        for text in ["\\", "a\\b", "\\400", "\\08"] {
-            assert_eq!(bytes(text), Err(Code::WrongType), "{text}");
+        for text in ["\\", "a\\b", "\\400", "\\08", "\\x0", "\\xyz", "\\\\host\\share"] {
+            assert_eq!(escaped_bytes(text).map_err(|error| error.code), Err(Code::WrongType), "{text}");
+            assert_eq!(bytes(text), Ok(Value::Bytes(text.into())), "{text}");
         }
-        assert_eq!(bytes("\\x0"), Err(Code::WrongType));
-        assert_eq!(bytes("\\xyz"), Err(Code::WrongType));
     }
 }

@@ -96,7 +96,7 @@ impl Value {
                 return Err(Error::new(Code::WrongType, what));
             }
             (T::Varbinary, Value::Bytes(b)) => Value::Bytes(b),
-            (T::Varbinary, Value::Text(s)) => Value::Bytes(text::bytes(&s)?),
+            (T::Varbinary, Value::Text(s)) => Value::Bytes(text::bytes(&s)),
             (T::Uuid, Value::Uuid(u)) => Value::Uuid(u),
             (T::Uuid, Value::Text(s)) => Value::Uuid(parse_uuid(&s)?),
             (T::Date, Value::Date(d)) => Value::Date(d),
@@ -205,6 +205,18 @@ impl Value {
                 msgpack::write_array_len(out, items.len());
                 items.iter().for_each(|item| item.write_shown(out));
             }
+        }
+    }
+
+    /// Appends the value as a part of a result for a client: as `write_shown`, but see `Decimal::write_result`.
+    pub fn write_result(&self, out: &mut Vec<u8>) {
+        match self {
+            Value::Decimal(decimal) => decimal.write_result(out),
+            Value::Array(items) => {
+                msgpack::write_array_len(out, items.len());
+                items.iter().for_each(|item| item.write_result(out));
+            }
+            other => other.write_shown(out),
         }
     }
 

@@ -205,6 +205,7 @@ pub fn table(name: &str, is_global: bool) -> Table {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
         durability: Durability::Replicated,

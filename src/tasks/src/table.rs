@@ -80,6 +80,7 @@ pub fn definition(tier: TierName) -> Table {
         state: TableState::Preparing,
         checks: Vec::new(),
         durability: Durability::Replicated,
+        primary_key_name: None,
         rewrites: Rewrites::default(),
         location: Default::default(),
     }

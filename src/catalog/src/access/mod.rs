@@ -253,6 +253,10 @@ impl State {
                     let message = format!("\"{name}\" is a sequence");
                     Err(Error::new(Code::InvalidStatement, message).with_hint("write SEQUENCE in front of its name"))
                 }
+                Err(_) if crate::system::is_system_table(name) => {
+                    let message = format!("\"{name}\" is a system table: it can only be read");
+                    Err(Error::new(Code::InvalidStatement, message))
+                }
                 Err(error) => Err(error),
             },
             Target::Sequence(name) => {

@@ -51,8 +51,7 @@ pub(super) fn between(before: &Table, after: &Table, is_truncated: bool) -> Tabl
         work.add_index(Index { name: name(&index.name, index.id, is_taken), ..index.clone() });
     }
     if before.primary_key != after.primary_key {
-        let program = Program { text: "FALSE".into(), steps: vec![Step::Constant(Value::Boolean(false))] };
-        work.table.checks.insert(0, Check { name: "no rows before the primary key is added".into(), program });
+        work.table.checks.insert(0, Check::no_rows());
         work.rows = RowWork::Check;
     } else if is_truncated {
         work.rows = RowWork::None;

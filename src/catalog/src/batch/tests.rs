@@ -84,3 +84,17 @@ fn a_batch_made_for_another_definition_is_refused() {
     let batch = SchemaChange::Batch { changes: vec![schema_change("t0".into(), 3, 0)], based_on };
     assert_eq!(prepare(&mut state, batch).unwrap_err().code, Code::SchemaChanged);
 }
+
+#[test]
+fn the_name_of_a_primary_key_is_kept_only_once_all_builds_keep_it() {
+    let create = |name: &str| SchemaChange::CreateTable {
+        table: model::Table { primary_key_name: Some("own".into()), ..table(name, false) },
+    };
+    let mut state = with_tables();
+    make(&mut state, create("alone")).unwrap();
+    make(&mut state, SchemaChange::Batch { changes: vec![create("batched")], based_on: vec![] }).unwrap();
+    apply(&mut state, Op::RaiseFormat { format: crate::op::FORMAT_7 }).unwrap();
+    make(&mut state, create("later")).unwrap();
+    let names = ["alone", "batched", "later"].map(|name| state.schema.tables[name].key_name().unwrap());
+    assert_eq!(names, ["alone_pkey", "batched_pkey", "own"]);
+}

@@ -120,7 +120,11 @@ pub const TABLES: &[SystemTable] = &[
             let known = state.sequences.named.keys().filter_map(|name| Some((name, state.sequences.by_name(name)?)));
             let row = |(name, sequence): (&String, &model::Sequence)| {
                 let numbers = [sequence.start, sequence.min, sequence.max, sequence.increment].map(text);
-                in_public(state, name, [text("bigint")].into_iter().chain(numbers))
+                in_public(
+                    state,
+                    name,
+                    [text(standard_type(sequence.ty.unwrap_or(ColumnType::BigInt)))].into_iter().chain(numbers),
+                )
             };
             known.map(row).collect()
         },
@@ -237,10 +241,7 @@ fn yes(is_true: bool) -> Value {
 
 /// The keys of a table: name, kind, columns.
 fn keys(table: &Table) -> Vec<(String, &'static str, &[usize])> {
-    let mut keys = Vec::new();
-    if !table.has_hidden_key() {
-        keys.push((format!("{}_pkey", table.name), "PRIMARY KEY", &table.primary_key[..]));
-    }
+    let mut keys = Vec::from_iter(table.key_name().map(|name| (name, "PRIMARY KEY", &table.primary_key[..])));
     let unique = table.indexes.iter().filter(|index| index.unique);
     keys.extend(unique.map(|index| (index.name.clone(), "UNIQUE", &index.columns[..])));
     keys

@@ -66,6 +66,11 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
         .chain(information::TABLES)
 }
 
+/// Whether the system has a table of this name in the schema `public`.
+pub fn is_system_table(name: &str) -> bool {
+    all().chain([&QUERIES]).any(|table| table.schema == PUBLIC && table.name == name)
+}
+
 impl State {
     /// The system's table of a name. What a user called so before the system had it goes first.
     pub fn system_table(&self, schema: &str, name: &str) -> Option<&'static SystemTable> {

@@ -550,6 +550,7 @@ pub fn create_table(name: &str) -> Op {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
         durability: Durability::Replicated,

@@ -183,6 +183,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
         indexes: vec![],
         state: TableState::Preparing,
         checks: vec![],
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
         durability,

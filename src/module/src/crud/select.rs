@@ -47,7 +47,6 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
         let route = table_of(&mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
-        options.check_search()?;
         let (deadline, shape) = read_options(&options, &route)?;
         let is_backwards = options.first.is_some_and(|first| first < 0);
         if is_backwards && options.after.is_none() {
@@ -81,7 +80,6 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
         let route = table_of(&mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
-        options.check_search()?;
         let (deadline, _) = read_options(&options, &route)?;
         let count = match Selection::read(&route.layout, &mut Reader::new(conditions))? {
             Some(selection) => find(&route, selection, true, deadline)?.count,

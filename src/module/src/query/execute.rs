@@ -57,33 +57,25 @@ fn arguments(body: &[u8]) -> Result<Vec<u8>> {
     Ok(args)
 }
 
-/// `{metadata, rows}` or `{row_count}` as IPROTO has them.
+/// `{metadata, rows}` or `{row_count}` as IPROTO has them. It has no place for other fields, such as warnings or the results
+/// of a transaction's statements: the statement has succeeded, so they are left out.
 fn reply(answer: &[u8]) -> Result<Vec<u8>> {
-    let mut reader = Reader::new(answer);
-    let fields = reader.map_len()?;
+    let fields = model::options::entries(answer)?;
+    let field = |wanted: &str| fields.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
     let mut out = Vec::with_capacity(answer.len());
-    // IPROTO has no place for warnings.
-    let fields = fields - model::options::entries(answer)?.iter().filter(|(name, _)| *name == "warnings").count();
-    let is_change = fields == 1;
-    write_map_len(&mut out, fields);
-    for _ in 0..fields {
-        match reader.str()? {
-            "metadata" => {
-                write_uint(&mut out, METADATA);
-                write_metadata(&mut reader, &mut out)?;
-            }
-            "rows" => {
-                write_uint(&mut out, DATA);
-                out.extend_from_slice(reader.raw()?);
-            }
-            "row_count" if is_change => {
-                write_uint(&mut out, SQL_INFO);
-                write_map_len(&mut out, 1);
-                write_uint(&mut out, ROW_COUNT);
-                out.extend_from_slice(reader.raw()?);
-            }
-            other => return Err(Error::internal(format!("execute does not know the field {other} of an answer"))),
-        }
+    if let Some((metadata, rows)) = field("metadata").zip(field("rows")) {
+        write_map_len(&mut out, 2);
+        write_uint(&mut out, METADATA);
+        write_metadata(&mut Reader::new(metadata), &mut out)?;
+        write_uint(&mut out, DATA);
+        out.extend_from_slice(rows);
+    } else {
+        let count = field("row_count").ok_or_else(|| Error::internal("an answer has neither rows nor a count"))?;
+        write_map_len(&mut out, 1);
+        write_uint(&mut out, SQL_INFO);
+        write_map_len(&mut out, 1);
+        write_uint(&mut out, ROW_COUNT);
+        out.extend_from_slice(count);
     }
     Ok(out)
 }

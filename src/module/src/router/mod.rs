@@ -108,6 +108,10 @@ impl Snapshot {
     /// Errors: `NoSuchTable` with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Rc<TableRoute>> {
         self.by_name.get(name).ok_or_else(|| {
+            if catalog::system::is_system_table(name) {
+                let message = format!("\"{name}\" is a system table: it can only be read, and only with SQL");
+                return Error::new(Code::NoSuchTable, message);
+            }
             let error = Error::new(Code::NoSuchTable, format!("there is no table \"{name}\""));
             match nearest(name, self.by_name.keys().map(AsRef::as_ref)) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),

@@ -116,12 +116,18 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
         DataType::Interval(_) => primitive::<IntervalMonthDayNanoType>(array, |by, out| {
             write_str(out, &interval_text(by));
         }),
-        DataType::Struct(_) => {
+        // Fields with names of their own are printed with them.
+        DataType::Struct(fields) if fields.iter().all(|field| is_numbered(field.name())) => {
             let rows = to_text(array).map_err(translate)?.as_string_view().clone();
             Box::new(move |row, out| write_str(out, rows.value(row)))
         }
         _ => printed(array)?,
     })
+}
+
+/// Whether the engine has named a field of a row by its place: `c0`, or `1`.
+fn is_numbered(name: &str) -> bool {
+    name.strip_prefix('c').unwrap_or(name).parse::<u32>().is_ok()
 }
 
 fn primitive<'a, T: ArrowPrimitiveType>(
@@ -142,7 +148,7 @@ where
 fn decimals(array: &ArrayRef, scale: i8) -> Result<Writer<'_>> {
     let array: &Decimal128Array = array.as_primitive();
     let scale = u8::try_from(scale).map_err(|_| Error::internal("a decimal with a negative scale"))?;
-    Ok(Box::new(move |row, out| Value::Decimal(Decimal { unscaled: array.value(row), scale }).write_shown(out)))
+    Ok(Box::new(move |row, out| Decimal { unscaled: array.value(row), scale }.write_result(out)))
 }
 
 fn texts<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {

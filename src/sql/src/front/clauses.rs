@@ -2,14 +2,17 @@
 //!
 //! The trees are taken apart field by field, so that a clause that a new version of the parser knows can not be forgotten.
 
+use crate::front::syntax_errors::NO_LOCKS;
 use crate::functions;
+use crate::syntax::literal;
 use crate::syntax::parts::quoted;
+use crate::syntax::types::column_type;
 use crate::syntax::{PUBLIC, fold};
 use generics::walk;
-use model::{Code, Error, Result};
+use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
-    AccessExpr, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
-    SelectFlavor, TableAlias, TableFactor, With,
+    AccessExpr, DataType, DuplicateTreatment, Expr, Function, FunctionArguments, GroupByExpr, LimitClause,
+    ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor, TableAlias, TableFactor, With,
 };
 
 /// Calls of functions that SQL does not list get the schema's name, unless the text is `stored`: the engine wrote its
@@ -43,9 +46,7 @@ impl walk::Change for Clauses {
             pipe_operators,
         } = query;
         if let Some(lock) = locks.first() {
-            let hint =
-                "no statement holds a lock; to take rows that nobody else gets, use DELETE or UPDATE with RETURNING";
-            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(hint));
+            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS));
         }
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
         refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT behind a query")?;
@@ -138,12 +139,22 @@ impl walk::Change for Clauses {
                 modifiers.iter().any(|modifier| modifier.parse::<u64>().is_err()),
                 &format!("the type {name}(...)"),
             ),
+            // Elsewhere a text with a wrong escape stands for its own bytes. Here it can only be a mistake.
+            Expr::Cast { expr: value, data_type, .. } if !self.stored => match literal::constant(value) {
+                Some(Ok(Value::Text(written)))
+                    if column_type(data_type).is_ok_and(|ty| ty == ColumnType::Varbinary) =>
+                {
+                    text::escaped_bytes(&written).map(|_| ())
+                }
+                _ => Ok(()),
+            },
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
                 // What is none of SQL's functions may be one of the users'.
                 [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {
                     function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
                     Ok(())
                 }
+                [ObjectNamePart::Identifier(name)] if functions::is_scalar(&fold(name).text) => scalar_call(function),
                 _ => Ok(()),
             },
             _ => Ok(()),
@@ -195,6 +206,26 @@ impl walk::Change for Clauses {
             other => refuse(true, &format!("{other} in FROM")),
         }
     }
+}
+
+/// The planner drops the clauses of aggregates and window functions from a call of any other function.
+///
+/// Errors: `InvalidStatement`.
+fn scalar_call(function: &Function) -> Result<()> {
+    let Function { name, uses_odbc_syntax: _, parameters: _, args, filter, null_treatment, over, within_group } =
+        function;
+    let list = if let FunctionArguments::List(list) = args { Some(list) } else { None };
+    let clauses = [
+        (filter.is_some(), "FILTER"),
+        (over.is_some(), "OVER"),
+        (!within_group.is_empty(), "WITHIN GROUP"),
+        (null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
+        (list.is_some_and(|list| list.duplicate_treatment == Some(DuplicateTreatment::Distinct)), "DISTINCT"),
+        (list.is_some_and(|list| !list.clauses.is_empty()), "clause after its arguments"),
+    ];
+    let Some((_, clause)) = clauses.into_iter().find(|(is_written, _)| *is_written) else { return Ok(()) };
+    let message = format!("{name} is neither an aggregate nor a window function, and takes no {clause}");
+    Err(Error::new(Code::InvalidStatement, message))
 }
 
 fn alias(alias: Option<&TableAlias>) -> Result<()> {

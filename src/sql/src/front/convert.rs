@@ -1,20 +1,27 @@
 //! ALTER COLUMN TYPE as changes of the catalog.
 
 use crate::front::change::quoted;
-use crate::front::program::{Part, Scope, class_of, columns_of, condition, conversion, goes_into};
-use crate::syntax::dialect::PicodataDialect;
+use crate::front::check_text;
+use crate::front::program::{Part, Scope, class_of, columns_of, conversion, goes_into};
 use model::conversion::convert;
 use model::program::Step;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::Expr;
-use sqlparser::parser::Parser;
 
 /// What gives the column at this position another type: one alteration where all values stay as they are; otherwise the
 /// conversion, with the column's default and constraints made anew.
+/// `original` is the table as it was before the statement, whose values `using` reads.
 ///
 /// Errors: `WrongType` for values, a default or a constraint that do not go with the type; those of `using`.
-pub(super) fn alterations(table: &Table, at: usize, ty: ColumnType, using: Option<&Expr>) -> Result<Vec<Alteration>> {
-    let (column, columns) = (&table.columns[at], columns_of(table));
+pub(super) fn alterations(
+    table: &Table,
+    original: &Table,
+    at: usize,
+    ty: ColumnType,
+    using: Option<&Expr>,
+) -> Result<Vec<Alteration>> {
+    let column = &table.columns[at];
+    let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], part: Part::Conversion };
     let using = conversion(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
     let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
@@ -27,14 +34,27 @@ pub(super) fn alterations(table: &Table, at: usize, ty: ColumnType, using: Optio
     let mut alterations = vec![converts];
     alterations.extend(default(column, ty)?);
     for check in table.checks.iter().filter(|check| check.program.columns().any(|read| read == at)) {
-        // A text from before a column was renamed says something else now: the catalog refuses to go on then.
-        if compiled(check, table).is_ok_and(|program| program.steps == check.program.steps) {
-            let program = compiled(check, &after)?;
+        // A text that is compiled to other steps than the stored ones stays as it is: the catalog refuses to go on then.
+        let is_same = |expr: &Expr| compiled(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
+        if let Some(expr) = check_text::condition_in(check, table).filter(is_same) {
+            let program = compiled(check, &expr, &after)?;
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
         }
     }
     Ok(alterations)
+}
+
+/// The columns of a table, each at the position that has its value from before the conversions since `original`. Rows keep
+/// those values until the batch is committed.
+fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
+    let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
+        while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {
+            at = table.rewrites.predecessor(at);
+        }
+        (name, at, table.columns[at].ty)
+    };
+    columns_of(table).into_iter().map(unconverted).collect()
 }
 
 /// The column's default for the new type, if it has one.
@@ -52,12 +72,9 @@ fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
     Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated }))
 }
 
-/// The text of a constraint, compiled for a definition.
-fn compiled(check: &Check, table: &Table) -> Result<Program> {
-    let parsed = Parser::new(&PicodataDialect).try_with_sql(&check.program.text).and_then(|mut text| text.parse_expr());
-    let expr = parsed.map_err(|error| Error::new(Code::Syntax, error.to_string()))?;
-    let scope = Scope { table: &table.name, columns: &columns_of(table), variables: &[], part: Part::Condition };
-    condition(&expr, scope).map_err(|error| {
+/// The condition of a constraint, compiled for a definition.
+fn compiled(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
+    check_text::compile(expr, &table.name, &columns_of(table)).map_err(|error| {
         let message = format!("constraint \"{}\": {}", check.name, error.message);
         Error::new(error.code, message).with_hint("drop the constraint first")
     })

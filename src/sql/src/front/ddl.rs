@@ -4,14 +4,15 @@
 //! OPTION) are read here with its token interface, in any order, each once. A CREATE TABLE leaves as a complete and
 //! checked `model::Table`; what needs the schema (columns of an index, the table of an index) stays a name.
 
+use crate::front::check_text;
 use crate::front::ddl_alter::{alter_index, alter_table, comment};
 use crate::front::ddl_column::{column, hidden_key};
+use crate::front::ddl_constraint;
 use crate::front::ddl_routine::{ROUTINES, alter_routine, create_routine, routine_kind, skip_signature};
 use crate::front::ddl_sequence::create_sequence;
 use crate::front::ddl_table_as::{create_table_as, is_table_as};
 use crate::front::ddl_view::create_view;
 use crate::front::parse::Source;
-use crate::front::program::{Part, Scope, condition};
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, SchemaAction, SchemaStatement, TableClauses,
 };
@@ -20,10 +21,7 @@ use crate::syntax::{Name, PUBLIC, fold};
 use model::error::nearest;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
 use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
-use sqlparser::ast::{
-    CheckConstraint, Expr, IndexColumn, ObjectName, OrderByExpr, PrimaryKeyConstraint, SqlOption, TableConstraint,
-    UniqueConstraint,
-};
+use sqlparser::ast::{Expr, IndexColumn, ObjectName, OrderByExpr, SqlOption, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -35,10 +33,7 @@ const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 pub(super) fn schema_statement(source: &mut Source) -> Result<SchemaStatement> {
     let at = source.here();
     if source.take_word("TRUNCATE") {
-        source.take_word("TABLE");
-        let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-        let action = SchemaAction::Truncate { table: source.object_name()?, if_exists };
-        return finish(source, action);
+        return truncate(source);
     }
     if source.take_word("DROP") {
         return drop(source);
@@ -101,6 +96,35 @@ fn create_schema(source: &mut Source) -> Result<SchemaStatement> {
         return Err(Error::new(Code::AlreadyExists, "schema \"public\" exists already"));
     }
     finish_all(source, Vec::new())
+}
+
+fn truncate(source: &mut Source) -> Result<SchemaStatement> {
+    source.take_word("TABLE");
+    let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
+    let mut actions = Vec::new();
+    loop {
+        // No table inherits from another. ONLY without a name after it is a name itself.
+        if matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_)) {
+            source.take_word("ONLY");
+        }
+        actions.push(SchemaAction::Truncate { table: source.object_name()?, if_exists });
+        if !source.parser.consume_token(&Token::Comma) {
+            break;
+        }
+    }
+    if source.is_word("RESTART") {
+        return Err(source
+            .unsupported("RESTART IDENTITY", source.here())
+            .with_hint("a sequence gives each number once"));
+    }
+    if source.take_word("CONTINUE") {
+        source.expect_word("IDENTITY")?;
+    }
+    // Both are about foreign keys, of which there are none.
+    if !source.take_word("CASCADE") {
+        source.take_word("RESTRICT");
+    }
+    finish_all(source, actions)
 }
 
 fn drop(source: &mut Source) -> Result<SchemaStatement> {
@@ -312,7 +336,9 @@ pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<
         ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
     };
     let plain = |column: &IndexColumn| match &column.column {
-        OrderByExpr { expr: Expr::Identifier(ident), .. } if column.operator_class.as_ref().is_none_or(is_usual) => {
+        OrderByExpr { expr: Expr::Identifier(ident), options: _, with_fill: None }
+            if column.operator_class.as_ref().is_none_or(is_usual) =>
+        {
             Ok(fold(ident))
         }
         other => Err(source.unsupported(&format!("\"{other}\" in an index"), None).with_hint("name plain columns")),
@@ -329,7 +355,8 @@ struct Assembly<'s, 't> {
 
 impl Assembly<'_, '_> {
     fn table(mut self, constraints: &[TableConstraint], clauses: TableClauses) -> Result<Table> {
-        let own_key = self.primary_key(constraints)?;
+        let (own_key, key_name) = self.primary_key(constraints)?.unzip();
+        let has_own_key = own_key.is_some();
         let indexes = self.unique_indexes(constraints)?;
         let distribution = match clauses.distribution {
             Some(draft) => Some(draft.resolve(|name| self.position(name))?),
@@ -350,6 +377,7 @@ impl Assembly<'_, '_> {
             columns: Vec::with_capacity(self.columns.len()),
             indexes,
             primary_key,
+            primary_key_name: ddl_constraint::key_name(key_name.flatten())?,
             state: TableState::Preparing,
             checks: self.checks(constraints)?,
             rewrites: Default::default(),
@@ -358,8 +386,9 @@ impl Assembly<'_, '_> {
         };
         for (position, draft) in self.columns.into_iter().enumerate() {
             let in_key = table.primary_key.contains(&position);
-            if in_key && draft.nullable == Some(true) {
-                let what = format!("column \"{}\" is part of the primary key and can not be NULL", draft.name.text);
+            // PRIMARY KEY overrules NULL, as in PostgreSQL. DISTRIBUTED BY does not say as clearly that it would.
+            if in_key && !has_own_key && draft.nullable == Some(true) {
+                let what = format!("column \"{}\" is part of the sharding key and can not be NULL", draft.name.text);
                 return Err(error_at(Code::InvalidStatement, what, self.source.text, draft.name.at));
             }
             table.columns.push(draft.finish(in_key));
@@ -382,19 +411,18 @@ impl Assembly<'_, '_> {
     fn checks(&self, constraints: &[TableConstraint]) -> Result<Vec<Check>> {
         let of_columns =
             self.columns.iter().flat_map(|column| column.checks.iter().map(|(name, expr)| (name.clone(), expr)));
-        let of_table = constraints.iter().filter_map(|constraint| match constraint {
-            TableConstraint::Check(CheckConstraint { name, expr, .. }) => Some((name.as_ref().map(fold), &**expr)),
-            _ => None,
-        });
+        let mut of_table = Vec::new();
+        for constraint in constraints {
+            if let TableConstraint::Check(check) = constraint {
+                of_table.push((ddl_constraint::check(self.source, check)?, &*check.expr));
+            }
+        }
         let columns = self.columns.iter().enumerate();
         let columns: Vec<_> = columns.map(|(at, column)| (column.name.text.clone(), at, column.ty)).collect();
         let mut checks: Vec<Check> = Vec::new();
         // One too many is refused with the table; each is named after a look at all before it.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
-            let program = condition(
-                expr,
-                Scope { table: &self.name.text, columns: &columns, variables: &[], part: Part::Condition },
-            )?;
+            let program = check_text::compile(expr, &self.name.text, &columns)?;
             let name = match name {
                 Some(name) => name.text,
                 None => {
@@ -422,13 +450,14 @@ impl Assembly<'_, '_> {
         index_columns(self.source, columns)?.iter().map(|name| self.position(name)).collect()
     }
 
-    /// The primary key; None when there is none.
-    fn primary_key(&self, constraints: &[TableConstraint]) -> Result<Option<Vec<usize>>> {
-        let of_columns: Vec<usize> = (0..self.columns.len()).filter(|at| self.columns[*at].primary).collect();
-        let mut keys: Vec<Vec<usize>> = of_columns.into_iter().map(|at| vec![at]).collect();
+    /// The primary key and its name; None when there is none.
+    fn primary_key(&self, constraints: &[TableConstraint]) -> Result<Option<(Vec<usize>, Option<Name>)>> {
+        let of_columns = self.columns.iter().enumerate();
+        let mut keys: Vec<_> =
+            of_columns.filter_map(|(at, column)| Some((vec![at], column.primary.clone()?))).collect();
         for constraint in constraints {
-            if let TableConstraint::PrimaryKey(PrimaryKeyConstraint { columns, .. }) = constraint {
-                keys.push(self.positions(columns)?);
+            if let TableConstraint::PrimaryKey(key) = constraint {
+                keys.push((self.positions(&key.columns)?, ddl_constraint::primary_key(self.source, key)?));
             }
         }
         if keys.len() > 1 {
@@ -448,8 +477,9 @@ impl Assembly<'_, '_> {
             match constraint {
                 TableConstraint::PrimaryKey(_) | TableConstraint::Check(_) => {}
                 TableConstraint::ForeignKey(_) => return Err(no_foreign_keys()),
-                TableConstraint::Unique(UniqueConstraint { name, columns, .. }) => {
-                    keys.push((name.as_ref().map(|name| fold(name).text), self.positions(columns)?));
+                TableConstraint::Unique(unique) => {
+                    let name = ddl_constraint::unique(self.source, unique)?;
+                    keys.push((name.map(|name| name.text), self.positions(&unique.columns)?));
                 }
                 other => return Err(self.source.unsupported(&format!("the constraint \"{other}\""), None)),
             }

@@ -2,14 +2,15 @@
 
 use crate::front::ddl::{durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::ddl_column::column;
+use crate::front::ddl_constraint::{self, key_name};
 use crate::front::parse::Source;
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
 use crate::syntax::{Name, PUBLIC, fold};
 use model::Result;
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, CheckConstraint, ColumnDef, ObjectName, ObjectNamePart,
-    RenameTableNameKind, TableConstraint, UniqueConstraint,
+    AlterColumnOperation, AlterTableOperation, ColumnDef, ObjectName, ObjectNamePart, RenameTableNameKind,
+    TableConstraint,
 };
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
@@ -32,7 +33,7 @@ pub(super) fn alter_table(source: &mut Source) -> Result<SchemaStatement> {
             AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
                 add_column(source, &column_def, if_not_exists)?
             }
-            operation => vec![draft(source, operation)?],
+            operation => vec![draft(source, operation, actions.len())?],
         };
         let action = |draft| SchemaAction::AlterTable { table: table.clone(), if_exists, alteration: Box::new(draft) };
         actions.extend(drafts.into_iter().map(action));
@@ -82,7 +83,7 @@ pub(super) fn comment(source: &mut Source) -> Result<SchemaStatement> {
     finish(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
 }
 
-fn draft(source: &Source, operation: AlterTableOperation) -> Result<AlterDraft> {
+fn draft(source: &Source, operation: AlterTableOperation, actions_before: usize) -> Result<AlterDraft> {
     use AlterTableOperation as O;
     Ok(match operation {
         O::DropColumn { column_names, if_exists, drop_behavior: _, .. } => match &column_names[..] {
@@ -95,7 +96,7 @@ fn draft(source: &Source, operation: AlterTableOperation) -> Result<AlterDraft> 
         O::RenameTable { table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name) } => {
             AlterDraft::RenameTable { to: one_part(source, &name)? }
         }
-        O::AlterColumn { column_name, op } => alter_column(source, fold(&column_name), op)?,
+        O::AlterColumn { column_name, op } => alter_column(source, fold(&column_name), op, actions_before)?,
         O::AddConstraint { constraint, not_valid } => {
             source.refuse(not_valid, "NOT VALID")?;
             add_constraint(source, constraint)?
@@ -116,8 +117,9 @@ fn one_part(source: &Source, name: &ObjectName) -> Result<Name> {
 fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> Result<Vec<AlterDraft>> {
     let mut draft = column(source, definition)?;
     let unique = draft.unique.take().map(|name| AlterDraft::AddUnique { name, columns: vec![draft.name.clone()] });
+    let key = draft.primary.take().map(key_name).transpose()?;
+    let key = key.map(|name| AlterDraft::AddPrimaryKey { name, columns: vec![draft.name.clone()] });
     let checks = draft.checks.drain(..).map(|(name, condition)| AlterDraft::AddCheck { name, condition });
-    let key = draft.primary.then(|| AlterDraft::AddPrimaryKey { columns: vec![draft.name.clone()] });
     let constraints: Vec<AlterDraft> = checks.chain(key).chain(unique).collect();
     if if_not_exists && !constraints.is_empty() {
         let error = source.unsupported("ADD COLUMN IF NOT EXISTS with a constraint", draft.name.at);
@@ -126,14 +128,14 @@ fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> R
     Ok([AlterDraft::AddColumn { column: draft.finish(false), if_not_exists }].into_iter().chain(constraints).collect())
 }
 
-fn alter_column(source: &Source, column: Name, op: AlterColumnOperation) -> Result<AlterDraft> {
+fn alter_column(source: &Source, column: Name, op: AlterColumnOperation, actions_before: usize) -> Result<AlterDraft> {
     Ok(match op {
         AlterColumnOperation::SetNotNull => AlterDraft::SetNotNull { column },
         AlterColumnOperation::DropNotNull => AlterDraft::DropNotNull { column },
         AlterColumnOperation::SetDefault { value } => AlterDraft::SetDefault { column, value },
         AlterColumnOperation::DropDefault => AlterDraft::DropDefault { column },
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
-            AlterDraft::SetType { column, ty: column_type(&data_type)?, using }
+            AlterDraft::SetType { column, ty: column_type(&data_type)?, using, actions_before }
         }
         other => {
             let error = source.unsupported(&format!("ALTER COLUMN ... {other}"), column.at);
@@ -144,15 +146,17 @@ fn alter_column(source: &Source, column: Name, op: AlterColumnOperation) -> Resu
 
 fn add_constraint(source: &Source, constraint: TableConstraint) -> Result<AlterDraft> {
     match constraint {
-        TableConstraint::Check(CheckConstraint { name, expr, .. }) => {
-            Ok(AlterDraft::AddCheck { name: name.as_ref().map(fold), condition: *expr })
+        TableConstraint::Check(check) => {
+            Ok(AlterDraft::AddCheck { name: ddl_constraint::check(source, &check)?, condition: *check.expr })
         }
-        TableConstraint::Unique(UniqueConstraint { name, columns, .. }) => {
-            Ok(AlterDraft::AddUnique { name: name.as_ref().map(fold), columns: index_columns(source, &columns)? })
+        TableConstraint::Unique(key) => {
+            let name = ddl_constraint::unique(source, &key)?;
+            Ok(AlterDraft::AddUnique { name, columns: index_columns(source, &key.columns)? })
         }
         TableConstraint::ForeignKey(_) => Err(no_foreign_keys()),
         TableConstraint::PrimaryKey(key) => {
-            Ok(AlterDraft::AddPrimaryKey { columns: index_columns(source, &key.columns)? })
+            let name = key_name(ddl_constraint::primary_key(source, &key)?)?;
+            Ok(AlterDraft::AddPrimaryKey { name, columns: index_columns(source, &key.columns)? })
         }
         other => Err(source.unsupported(&format!("the constraint \"{other}\""), None)),
     }

@@ -1,13 +1,15 @@
 //! A column of CREATE TABLE or ALTER TABLE ... ADD COLUMN, with its default.
 
 use crate::front::ddl::no_foreign_keys;
+use crate::front::ddl_constraint;
 use crate::front::ddl_sequence::identity_sequence;
 use crate::front::parse::Source;
 use crate::front::program::{Class, Part, Scope, compile, goes_into};
 use crate::front::statement::{ColumnDraft, DefaultDraft};
 use crate::syntax::literal::default_value;
+use crate::syntax::position::error_at;
 use crate::syntax::types::column_type;
-use crate::syntax::{Name, fold};
+use crate::syntax::{Name, PUBLIC, fold};
 use model::program::Surroundings;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
@@ -35,7 +37,7 @@ pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDr
         ty,
         nullable: None,
         default: None,
-        primary: false,
+        primary: None,
         unique: None,
         checks: Vec::new(),
     };
@@ -43,14 +45,23 @@ pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDr
         let generated = Generated::Identity { sequence: identity_sequence(source, ty, &[])?, always: false };
         (draft.default, draft.nullable) = (Some(DefaultDraft::Generated(generated)), Some(false));
     }
+    let says = |wanted: ColumnOption| definition.options.iter().any(|option| option.option == wanted);
+    if says(ColumnOption::Null) && says(ColumnOption::NotNull) {
+        let what = format!("column \"{}\" is declared both NULL and NOT NULL", name.text);
+        return Err(error_at(Code::InvalidStatement, what, source.text, name.at));
+    }
     for option in &definition.options {
         let constraint = option.name.as_ref().map(fold);
         match &option.option {
             ColumnOption::Null => draft.nullable = Some(true),
             ColumnOption::NotNull => draft.nullable = Some(false),
-            ColumnOption::PrimaryKey(_) => draft.primary = true,
-            ColumnOption::Unique(_) => draft.unique = Some(constraint),
-            ColumnOption::Check(check) => draft.checks.push((constraint, (*check.expr).clone())),
+            ColumnOption::PrimaryKey(key) => {
+                draft.primary = Some(ddl_constraint::primary_key(source, key)?.or(constraint))
+            }
+            ColumnOption::Unique(key) => draft.unique = Some(ddl_constraint::unique(source, key)?.or(constraint)),
+            ColumnOption::Check(check) => {
+                draft.checks.push((ddl_constraint::check(source, check)?.or(constraint), (*check.expr).clone()));
+            }
             ColumnOption::ForeignKey(_) => return Err(no_foreign_keys()),
             ColumnOption::Default(expr) => {
                 once(source, &draft)?;
@@ -72,7 +83,7 @@ fn once(source: &Source, draft: &ColumnDraft) -> Result<()> {
     let what = format!("column \"{}\" has more than one default", draft.name.text);
     match draft.default {
         None => Ok(()),
-        Some(_) => Err(crate::syntax::position::error_at(Code::InvalidStatement, what, source.text, draft.name.at)),
+        Some(_) => Err(error_at(Code::InvalidStatement, what, source.text, draft.name.at)),
     }
 }
 
@@ -110,7 +121,7 @@ pub(super) fn hidden_key() -> ColumnDraft {
         ty: ColumnType::BigInt,
         nullable: Some(false),
         default: Some(DefaultDraft::Generated(Generated::Identity { sequence, always: true })),
-        primary: false,
+        primary: None,
         unique: None,
         checks: Vec::new(),
     }
@@ -164,10 +175,19 @@ pub(super) fn nextval_of(expr: &Expr) -> Option<String> {
         other => other,
     };
     match crate::syntax::literal::constant(arg) {
-        Some(Ok(Value::Text(name))) => Some(match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-            Some(quoted) => quoted.replace("\"\"", "\""),
-            None => name.to_lowercase(),
-        }),
+        Some(Ok(Value::Text(name))) => Some(sequence_name(&name)),
         _ => None,
+    }
+}
+
+/// A name that is given as a text, folded and without the schema `public`.
+fn sequence_name(written: &str) -> String {
+    let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => name.trim().to_lowercase(),
+    };
+    match written.split_once('.') {
+        Some((schema, name)) if folded(schema) == PUBLIC => folded(name),
+        _ => folded(written),
     }
 }

@@ -28,7 +28,7 @@ impl Options {
         let cache = self.cache.map_or(Ok(model::sequence::CACHE_DEFAULT), u32::try_from);
         let cache = cache.map_err(|_| Error::new(Code::InvalidStatement, "CACHE is a number from 1 on"))?;
         let start = self.start.unwrap_or(if increment < 0 { max } else { min });
-        let sequence = Sequence { id: 0, start, increment, min, max, cache };
+        let sequence = Sequence { id: 0, start, increment, min, max, cache, ty: None };
         if min < lowest || max > highest {
             return Err(Error::new(
                 Code::InvalidStatement,
@@ -99,7 +99,7 @@ pub(super) fn create_sequence(source: &mut Source) -> Result<SchemaStatement> {
             break;
         }
     }
-    let sequence = options.sequence(ty)?;
+    let sequence = Sequence { ty: Some(ty).filter(|ty| *ty != ColumnType::BigInt), ..options.sequence(ty)? };
     finish(source, SchemaAction::CreateSequence { name, sequence, if_not_exists })
 }
 

@@ -5,8 +5,9 @@ use crate::front::change::quoted;
 use crate::front::draft::Draft;
 use crate::front::execute::{Answer, Execution, Within, may_be_old_news};
 use crate::front::parse::parse;
+use crate::front::queries::ResultColumn;
 use crate::front::rights;
-use crate::front::schema_change;
+use crate::front::schema_change::{self, Context};
 use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement};
 use crate::front::views;
 use crate::syntax::{self, Name};
@@ -52,12 +53,22 @@ impl Execution<'_> {
         let cluster: Arc<dyn Cluster> = draft.clone();
         let within = Within { began_writing: Arc::default(), ..self.within.clone() };
         let drafting = Execution { cluster: &cluster, within: &within, ..*self };
+        // The schema before each action.
+        let mut schemas = Vec::with_capacity(actions.len());
         for action in actions {
+            schemas.push(cluster.schema());
             if matches!(action, SchemaAction::CreateTableAs { with_data: true, .. }) {
                 let message = "CREATE TABLE AS writes rows, which is not supported together with other schema changes";
                 return Err(Error::new(Code::Unsupported, message).with_hint("send it by itself, or say WITH NO DATA"));
             }
-            drafting.action(action, deadline).await?;
+            if let SchemaAction::AlterTable { alteration, .. } = action
+                && let AlterDraft::SetType { actions_before, .. } = **alteration
+            {
+                let original = schemas.iter().nth_back(actions_before).cloned();
+                schema_change::run(action, Context { view: None, original }, self.text, &cluster, deadline).await?;
+            } else {
+                drafting.action(action, deadline).await?;
+            }
         }
         Ok(draft.batch())
     }
@@ -108,13 +119,13 @@ impl Execution<'_> {
 
     pub(super) async fn change(&self, action: &SchemaAction, view: Option<View>, deadline: Instant) -> Result<u64> {
         self.within.began_writing.store(true, Ordering::Relaxed);
-        schema_change::run(action, view, self.text, self.cluster, deadline).await?;
+        schema_change::run(action, Context { view, original: None }, self.text, self.cluster, deadline).await?;
         Ok(0)
     }
 
     /// What CREATE VIEW makes. The engine is asked for the columns, and plans the query without reading anything.
     async fn view(&self, action: &SchemaAction) -> Result<Option<View>> {
-        let SchemaAction::CreateView { name, columns, query, .. } = action else { return Ok(None) };
+        let SchemaAction::CreateView { name, columns, query, replace } = action else { return Ok(None) };
         if !self.params.is_empty() {
             return Err(Error::new(Code::InvalidStatement, "a view takes no parameters"));
         }
@@ -126,8 +137,42 @@ impl Execution<'_> {
         let view = views::define(name, columns, &resolved, found, &*schema)?;
         let mut probe = views::without_rows(&resolved)?;
         views::expand(&mut probe, &*schema)?;
-        self.executor.engine.query(self.cluster, self.input(probe)).await?;
+        let columns = self.executor.engine.query(self.cluster, self.input(probe)).await?.columns().to_vec();
+        if *replace {
+            self.check_types_stay(&view, &columns).await?;
+        }
         Ok(Some(view))
+    }
+
+    /// A view that other views read keeps the types of its columns when it is replaced. The catalog checks their names.
+    ///
+    /// Errors: `InUse`.
+    async fn check_types_stay(&self, view: &View, columns: &[ResultColumn]) -> Result<()> {
+        let schema = self.cluster.schema();
+        let dropped = schema.after(&SchemaChange::DropView { view: view.name.clone(), cascade: false });
+        if !dropped.is_err_and(|error| error.code == Code::InUse) {
+            return Ok(());
+        }
+        let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC, quoted(&view.name)))?;
+        let planned = async {
+            views::expand(&mut probe, &*schema)?;
+            self.executor.engine.query(self.cluster, self.input(probe)).await
+        };
+        let present = match planned.await {
+            Ok(stream) => stream.columns().to_vec(),
+            Err(error) if error.code.is_retryable() => return Err(error),
+            // A view that fails already has no types to keep, and replacing it is the way to repair it.
+            Err(_) => return Ok(()),
+        };
+        let mut pairs = present.iter().zip(columns).zip(&view.columns);
+        let Some(((old, new), _)) = pairs.find(|((old, new), (_, name))| old.name == *name && old.ty != new.ty) else {
+            return Ok(());
+        };
+        let message = format!(
+            "column \"{}\" of view \"{}\" would change from {} to {}, and other views read it",
+            old.name, view.name, old.ty, new.ty
+        );
+        Err(Error::new(Code::InUse, message).with_hint("CAST it to its present type, or drop the other views first"))
     }
 
     /// A column that is NOT NULL and has no value for rows: there may be none. It is added as one that can be NULL, and then made

@@ -18,6 +18,7 @@ use crate::front::scan::{Scanned, TextLimits, scan};
 use crate::front::seconds;
 use crate::front::secrets;
 use crate::front::statement::{PlacementStatement, SchemaAction, SchemaStatement, Statement};
+use crate::front::syntax_errors;
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax};
@@ -142,18 +143,7 @@ pub(super) fn parse_tokens(
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
     let mut source = Source { text, parser, replaces, overriding, is_stored };
-    let mut statement = source.statement()?;
-    while let Statement::Schema(schema) = &mut statement
-        && source.take_semicolons()
-    {
-        let at = source.here();
-        let Statement::Schema(next) = source.statement()? else {
-            return Err(syntax("a second statement begins: only schema changes can be sent together", text, at));
-        };
-        schema.append(next);
-    }
-    source.end()?;
-    Ok(statement)
+    source.all().map_err(|error| syntax_errors::explain(error, text, source.parser, recursion_max))
 }
 
 /// The parser takes `a. 1` and `1 .a` for fields, and writes them so that they are read otherwise.
@@ -401,6 +391,10 @@ impl<'a> Source<'a> {
             [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(ident)] if fold(schema).text == PUBLIC => {
                 Ok(fold(ident))
             }
+            [ObjectNamePart::Identifier(schema), _] if fold(schema).text == "information_schema" => {
+                let what = format!("{name} is in a schema of system tables, which can only be read");
+                Err(error_at(Code::InvalidStatement, what, self.text, Position::of(schema.span.start)))
+            }
             [ObjectNamePart::Identifier(first), ..] => {
                 let what = format!("the name {name} with more than one part");
                 Err(self
@@ -427,6 +421,26 @@ impl<'a> Source<'a> {
             Token::EOF => Ok(()),
             _ => self.expected("the end of the statement"),
         }
+    }
+
+    /// The whole text: one statement, or several schema changes.
+    fn all(&mut self) -> Result<Statement> {
+        let mut statement = self.statement()?;
+        while let Statement::Schema(schema) = &mut statement
+            && self.take_semicolons()
+        {
+            let at = self.here();
+            let Statement::Schema(next) = self.statement()? else {
+                return Err(syntax(
+                    "a second statement begins: only schema changes can be sent together",
+                    self.text,
+                    at,
+                ));
+            };
+            schema.append(next);
+        }
+        self.end()?;
+        Ok(statement)
     }
 
     fn statement(&mut self) -> Result<Statement> {

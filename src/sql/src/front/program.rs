@@ -157,6 +157,15 @@ impl Compiler<'_> {
         }
         match expr {
             Expr::Nested(inner) => self.expr(inner, like),
+            // pg_dump writes `'N'::bpchar` beside a column of CHAR: the literal has to be padded like the column.
+            Expr::Cast { expr: inner, data_type, .. }
+                if matches!(
+                    (like, literal::constant(inner)),
+                    (Some(ColumnType::Char { .. }), Some(Ok(Value::Text(_))))
+                ) && column_type(data_type).is_ok_and(|ty| ty == ColumnType::Text) =>
+            {
+                self.expr(inner, like)
+            }
             Expr::Value(_) => match variable(expr).and_then(|at| Some((at, *self.scope.variables.get(at)?))) {
                 Some((at, ty)) => self.push(Step::Column(at), class_of(ty)),
                 None => Err(self.unsupported(expr)),

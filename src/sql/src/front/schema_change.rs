@@ -1,11 +1,12 @@
 //! Schema statements carried out: names looked up, IF EXISTS and IF NOT EXISTS observed, the change proposed.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Schema};
+use crate::front::check_text;
 use crate::front::convert;
 use crate::front::ddl::check_name;
 use crate::front::ddl_column::default_of;
 use crate::front::names::Names;
-use crate::front::program::{Part, Scope, columns_of, condition};
+use crate::front::program::columns_of;
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
@@ -14,19 +15,27 @@ use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Carries out the statement. What IF EXISTS or IF NOT EXISTS makes needless is not an error. `view` is what CREATE VIEW
-/// makes, which takes the engine to know.
+/// What an action needs to know beside the present schema.
+#[derive(Default)]
+pub(super) struct Context {
+    /// The view that CREATE VIEW makes, which takes the engine to know.
+    pub view: Option<View>,
+    /// The schema before the ALTER TABLE that the action is a part of, if other parts come before it.
+    pub original: Option<Arc<dyn Schema>>,
+}
+
+/// Carries out the statement. What IF EXISTS or IF NOT EXISTS makes needless is not an error.
 ///
 /// Errors: `AlreadyExists`, `NoSuchTable`, `NoSuchColumn`, `NoSuchIndex`, and those of `Cluster::change_schema`.
 pub(super) async fn run(
     action: &SchemaAction,
-    view: Option<View>,
+    context: Context,
     text: &str,
     cluster: &Arc<dyn Cluster>,
     deadline: Instant,
 ) -> Result<()> {
     let schema = cluster.schema();
-    let result = match change(action, view, Names { schema: &*schema, text }) {
+    let result = match change(action, context, Names { schema: &*schema, text }) {
         Ok(change) => cluster.change_schema(change, deadline).await,
         Err(error) => Err(error),
     };
@@ -64,7 +73,7 @@ fn forgiven(action: &SchemaAction) -> &'static [Code] {
     }
 }
 
-fn change(action: &SchemaAction, view: Option<View>, names: Names<'_>) -> Result<SchemaChange> {
+fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<SchemaChange> {
     Ok(match action {
         SchemaAction::CreateTable { table, .. } => {
             if names.schema.table(&table.name).is_some() {
@@ -82,16 +91,16 @@ fn change(action: &SchemaAction, view: Option<View>, names: Names<'_>) -> Result
             create_index(&table, name, columns, *unique, names)?
         }
         SchemaAction::DropIndex { name, table, .. } => {
-            let table = match table {
-                Some(table) => names.table(table)?,
-                None => names.table_of_index(name)?,
-            };
-            names.require_index(&table, name)?;
+            let table = table_of_index(name, table.as_ref(), names)?;
             SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() }
         }
-        SchemaAction::AlterTable { table, alteration, .. } => alter(&*names.table(table)?, alteration, names)?,
+        SchemaAction::AlterTable { table, alteration, .. } => {
+            let table = names.table(table)?;
+            let original = context.original.and_then(|schema| schema.table(&table.name));
+            alter(&table, original.as_ref().unwrap_or(&table), alteration, names)?
+        }
         SchemaAction::CreateView { replace, .. } => {
-            let view = view.ok_or_else(|| Error::internal("a view was not looked at"))?;
+            let view = context.view.ok_or_else(|| Error::internal("a view was not looked at"))?;
             SchemaChange::CreateView { view, replace: *replace }
         }
         SchemaAction::DropView { name, cascade, .. } => {
@@ -103,7 +112,7 @@ fn change(action: &SchemaAction, view: Option<View>, names: Names<'_>) -> Result
         }
         SchemaAction::DropSequence { name, .. } => SchemaChange::DropSequence { name: name.text.clone() },
         SchemaAction::RenameIndex { name, to, .. } => {
-            let table = names.table_of_index(name)?.name.clone();
+            let table = table_of_index(name, None, names)?.name.clone();
             let alteration = Alteration::RenameIndex { from: name.text.clone(), to: to.text.clone() };
             SchemaChange::AlterTable { table, alteration }
         }
@@ -128,13 +137,16 @@ fn create_index(table: &Table, name: &Name, columns: &[Name], unique: bool, name
     Ok(SchemaChange::CreateIndex { table: table.name.clone(), index })
 }
 
-fn alter(table: &Table, draft: &AlterDraft, names: Names<'_>) -> Result<SchemaChange> {
+fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: Names<'_>) -> Result<SchemaChange> {
     let column = |name: &Name| names.column(table, name).map(|at| &table.columns[at]);
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
     let alteration = match draft {
         AlterDraft::AddColumn { column, .. } => Alteration::AddColumn { column: column.clone() },
         AlterDraft::DropColumn { column, .. } => Alteration::DropColumn { column: name_of(column)? },
-        AlterDraft::RenameColumn { from, to } => Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone() },
+        AlterDraft::RenameColumn { from, to } => {
+            let check_texts = check_text::after_rename(table, names.column(table, from)?, &to.text);
+            Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
+        }
         AlterDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
         AlterDraft::SetDefault { column: name, value } => set_default(column(name)?, Some(value))?,
         AlterDraft::DropDefault { column: name } => set_default(column(name)?, None)?,
@@ -143,12 +155,13 @@ fn alter(table: &Table, draft: &AlterDraft, names: Names<'_>) -> Result<SchemaCh
         AlterDraft::AddCheck { name, condition } => {
             Alteration::AddCheck { check: check(table, name.as_ref(), condition)? }
         }
-        AlterDraft::AddPrimaryKey { columns } => {
-            Alteration::AddPrimaryKey { columns: columns.iter().map(name_of).collect::<Result<_>>()? }
+        AlterDraft::AddPrimaryKey { name, columns } => {
+            let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
+            Alteration::AddPrimaryKey { columns, name: name.clone() }
         }
         AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
-        AlterDraft::SetType { column, ty, using } => {
-            let alterations = convert::alterations(table, names.column(table, column)?, *ty, using.as_ref())?;
+        AlterDraft::SetType { column, ty, using, .. } => {
+            let alterations = convert::alterations(table, original, names.column(table, column)?, *ty, using.as_ref())?;
             let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
             let changes = alterations.into_iter().map(change).collect();
             return Ok(SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] });
@@ -184,9 +197,7 @@ fn is_constraint(table: &Table, name: &str) -> bool {
 }
 
 fn check(table: &Table, name: Option<&Name>, expr: &Expr) -> Result<Check> {
-    let columns = columns_of(table);
-    let program =
-        condition(expr, Scope { table: &table.name, columns: &columns, variables: &[], part: Part::Condition })?;
+    let program = check_text::compile(expr, &table.name, &columns_of(table))?;
     let name = match name {
         Some(name) => name.text.clone(),
         None => {
@@ -210,11 +221,36 @@ fn drop_constraint(table: &Table, name: &Name, names: Names<'_>) -> Result<Schem
         return Ok(SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() });
     }
     if !table.checks.iter().any(|check| check.name == name.text) {
+        refuse_primary_key(table, name)?;
         let what = format!("table \"{}\" has no constraint \"{}\"", table.name, name.text);
         return Err(error_at(Code::NoSuchIndex, what, names.text, name.at));
     }
     let alteration = Alteration::DropCheck { name: name.text.clone() };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
+}
+
+/// Errors: `Unsupported` when the name is that of the table's primary key.
+fn refuse_primary_key(table: &Table, name: &Name) -> Result<()> {
+    if table.key_name().as_ref() != Some(&name.text) {
+        return Ok(());
+    }
+    let message = format!("\"{}\" is the primary key of table \"{}\", which can not be changed", name.text, table.name);
+    Err(Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it"))
+}
+
+/// The table that has an index of this name: the one that is given, or any.
+///
+/// Errors: `NoSuchTable`, `NoSuchIndex`; `Unsupported` for a primary key.
+fn table_of_index(index: &Name, table: Option<&Name>, names: Names<'_>) -> Result<Arc<Table>> {
+    let Some(table) = table else {
+        return names.table_of_index(index).or_else(|error| {
+            let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));
+            tables.try_for_each(|table| refuse_primary_key(&table, index)).and(Err(error))
+        });
+    };
+    let table = names.table(table)?;
+    names.require_index(&table, index).or_else(|error| refuse_primary_key(&table, index).and(Err(error)))?;
+    Ok(table)
 }
 
 fn already_exists(message: String) -> Error {

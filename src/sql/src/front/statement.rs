@@ -273,9 +273,10 @@ pub enum AlterDraft {
     AddCheck { name: Option<Name>, condition: Expr },
     AddUnique { name: Option<Name>, columns: Vec<Name> },
     DropConstraint { name: Name, if_exists: bool },
-    AddPrimaryKey { columns: Vec<Name> },
+    AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
     SetDurability { durability: Durability },
-    SetType { column: Name, ty: ColumnType, using: Option<Expr> },
+    // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
+    SetType { column: Name, ty: ColumnType, using: Option<Expr>, actions_before: usize },
     SetComment { column: Option<Name>, comment: Option<String> },
 }
 
@@ -287,8 +288,9 @@ pub(super) struct ColumnDraft {
     /// None: nothing was written.
     pub nullable: Option<bool>,
     pub default: Option<DefaultDraft>,
-    pub primary: bool,
-    /// The name of the constraint, where it has one.
+    /// Whether the column is the primary key, and then the name of that constraint, where it has one.
+    pub primary: Option<Option<Name>>,
+    /// The same for UNIQUE.
     pub unique: Option<Option<Name>>,
     pub checks: Vec<(Option<Name>, Expr)>,
 }

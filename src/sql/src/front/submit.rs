@@ -100,6 +100,7 @@ fn shape() -> Table {
         state: TableState::Operable,
         checks: Vec::new(),
         durability: Default::default(),
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
     }

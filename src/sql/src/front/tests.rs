@@ -183,7 +183,7 @@ fn bad_definitions_are_refused_by_name() {
             Code::InvalidStatement,
             "more than one primary key",
         ),
-        ("CREATE TABLE t (a INT NULL PRIMARY KEY)".into(), Code::InvalidStatement, "can not be NULL"),
+        ("CREATE TABLE t (a INT NULL NOT NULL)".into(), Code::InvalidStatement, "both NULL and NOT NULL"),
         (table("a INT)"), Code::InvalidStatement, "named twice"),
         (table("b INTERVAL)"), Code::Unsupported, "INTERVAL"),
         (table("b INT[])"), Code::Unsupported, "INT[]"),

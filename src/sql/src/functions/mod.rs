@@ -14,13 +14,14 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 /// Titles of the page, and the functions below them.
-const GROUPS: [(&str, &str); 10] = [
+const GROUPS: [(&str, &str); 11] = [
     ("Numbers", scalars::NUMBERS),
     ("Texts", scalars::TEXTS),
     ("Bytes and UUIDs", scalars::BYTES),
     ("Dates and times", scalars::TIMES),
     ("Arrays", scalars::ARRAYS),
     ("JSON", scalars::JSON),
+    ("Records and maps", scalars::RECORDS),
     ("Others", scalars::OTHERS),
     ("Aggregates", aggregates::AGGREGATES),
     ("Window functions", aggregates::WINDOWS),
@@ -53,10 +54,36 @@ fn is_listed(name: &str) -> bool {
     is_known(name) || SYNTAX.contains(&name) || also("list_", "array_") || also("jsonb_", "json_") || name == "to_jsonb"
 }
 
-/// Errors: `NoSuchFunction`.
+/// The listed name that `list_...` stands for; None for any other name.
+pub fn array_name(name: &str) -> Option<String> {
+    let own = format!("array_{}", name.strip_prefix("list_")?);
+    NAMES.contains(own.as_str()).then_some(own)
+}
+
+/// Whether a listed function is neither an aggregate nor a window function.
+pub fn is_scalar(name: &str) -> bool {
+    static OTHERS: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
+        let lines = aggregates::AGGREGATES.lines().chain(aggregates::WINDOWS.lines());
+        lines.flat_map(|line| names_of(line).split(", ")).collect()
+    });
+    let own = array_name(name).or_else(|| Some(format!("json_{}", name.strip_prefix("jsonb_")?)));
+    !OTHERS.contains(own.as_deref().unwrap_or(name))
+}
+
+/// Functions of the engine whose argument is a lambda expression, which the dialect does not have.
+fn takes_lambda(name: &str) -> bool {
+    let rest = name.strip_prefix("array_").or_else(|| name.strip_prefix("list_"));
+    name == "any_match" || rest.is_some_and(|rest| ["any_match", "filter", "first", "transform"].contains(&rest))
+}
+
+/// Errors: `NoSuchFunction`; `Unsupported` for functions that take a lambda expression.
 pub fn check(name: &str) -> Result<()> {
     if is_listed(name) {
         return Ok(());
+    }
+    if takes_lambda(name) {
+        let message = format!("function \"{name}\" takes a lambda expression, which is not supported");
+        return Err(Error::new(Code::Unsupported, message).with_hint("use unnest and array_agg"));
     }
     let error = Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
     Err(match nearest(name, NAMES.iter().copied()) {

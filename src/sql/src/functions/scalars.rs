@@ -180,7 +180,19 @@ msgpack_to_json | bytes | JSON | a MessagePack value as JSON; NULL for bytes tha
 to_json | value | JSON | the value in JSON
 ";
 
+pub const RECORDS: &str = "
+get_field | record or map, name | as the field | the field or the value of this name, as `record['name']`
+map, make_map | keys, values; for `make_map` key, value, ... | map, shown as TEXT | a map of two arrays, or of pairs
+map_entries | map | array | its keys and values as records
+map_extract, element_at | map, key | array | the value of the key, as the only element
+map_keys, map_values | map | array | all keys, or all values
+named_struct | name, value, ... | record, shown as TEXT | a record with fields of these names
+struct | value, ... | record, shown as TEXT | a record with the fields `c0`, `c1` and so on
+";
+
 pub const OTHERS: &str = "
+arrow_field, arrow_metadata | value | record; map | how the query engine describes the value
+arrow_typeof | value | TEXT | the query engine's name for its type, such as `Int64`
 coalesce | value, ... | as the arguments | the first that is not NULL
 grouping | key, ... | INTEGER | with GROUPING SETS, which keys a row is not grouped by, as bits
 ifnull, nvl | value, other | as the arguments | the first, or the other where that is NULL

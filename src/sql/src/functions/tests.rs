@@ -9,14 +9,13 @@ use std::path::PathBuf;
 
 /// Functions that plans are made of and that no user calls: with arguments of their own, or of types that no column has.
 const INSIDE: &str = "
-all_matches array_agg_over arrow_field arrow_metadata arrow_typeof as_written bytes_of_text concatenate
-convert_to_array date_add_days date_at_time date_by_template date_days_between decimal_divide element_at
-file_row_index first_match float_add float_divide float_multiply float_subtract get_field input_file_name integer_add
-integer_multiply integer_subtract interval_divide interval_length interval_multiply json_joined json_member json_object_of
-json_part json_part_text json_value like_pattern map map_entries map_extract map_keys map_values
-moment_by_template most_frequent named_struct one_way only_row read_interval series_as_array similar_pattern sorted_list
-sorted_text string_agg_over struct substring_by_pattern time_add_interval time_between timestamp_between
-trim_padding union_extract union_tag value_at_fraction with_metadata
+all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
+date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
+float_subtract input_file_name integer_add integer_multiply integer_subtract interval_divide interval_length
+interval_multiply json_joined json_member json_object_of json_part json_part_text json_value like_pattern
+moment_by_template most_frequent one_way only_row read_interval series_as_array similar_pattern sorted_list
+sorted_text string_agg_over substring_by_pattern time_add_interval time_between timestamp_between trim_padding
+union_extract union_tag value_at_fraction with_metadata
 ";
 
 const HEAD: &str = "# SQL functions

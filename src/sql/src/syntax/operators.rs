@@ -141,8 +141,8 @@ pub fn infix(parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Parsed>
         return Some(parser.expected_ref("nothing but a literal after ESCAPE", parser.peek_token_ref()));
     }
     let not = usize::from(keyword(parser, 0) == K::NOT);
-    let is_quantified = matches!(keyword(parser, not + 1), K::ANY | K::SOME | K::ALL)
-        && *token(parser, not + 2) == Token::LParen;
+    let is_quantified =
+        matches!(keyword(parser, not + 1), K::ANY | K::SOME | K::ALL) && *token(parser, not + 2) == Token::LParen;
     let parse: fn(&mut Parser, Box<Expr>) -> Parsed = match keyword(parser, not) {
         K::IS if keyword(parser, 1 + usize::from(keyword(parser, 1) == K::NOT)) == K::DISTINCT => distinct_from,
         K::BETWEEN => between,

@@ -40,19 +40,27 @@ pub fn error_at(code: Code, what: impl AsRef<str>, text: &str, at: Option<Positi
 
 /// A syntax error about a place of the text.
 pub fn syntax(what: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
-    let error = error_at(Code::Syntax, what, text, at);
+    // The parser sees each `?` as `$1`, `$2` and so on.
+    let is_question_mark = at.and_then(|at| rest_of_line(text, at)?.next()) == Some('?');
+    let error = match what.as_ref().split_once(", found ").filter(|_| is_question_mark) {
+        Some((expected, _)) => error_at(Code::Syntax, format!("{expected}, found ?"), text, at),
+        None => error_at(Code::Syntax, what.as_ref(), text, at),
+    };
     match at.and_then(|at| look_alike(text, at)) {
         Some(hint) => error.with_hint(hint),
         None => error,
     }
 }
 
+fn rest_of_line(text: &str, at: Position) -> Option<impl Iterator<Item = char>> {
+    let line = text.lines().nth(usize::try_from(at.line).ok()?.checked_sub(1)?)?;
+    Some(line.chars().skip(usize::try_from(at.column).ok()?.checked_sub(1)?))
+}
+
 /// What helps where the word at a place has a character that only looks like one of SQL: texts come from web pages and word
 /// processors.
 fn look_alike(text: &str, at: Position) -> Option<String> {
-    let line = text.lines().nth(usize::try_from(at.line).ok()?.checked_sub(1)?)?;
-    let word = line.chars().skip(usize::try_from(at.column).ok()?.checked_sub(1)?);
-    word.take_while(|c| !c.is_ascii_whitespace()).find_map(|c| match c {
+    rest_of_line(text, at)?.take_while(|c| !c.is_ascii_whitespace()).find_map(|c| match c {
         '\u{2018}'..='\u{201f}' => Some(format!("{c} is no quote of SQL: write ' around texts, and \" around names")),
         '\u{200b}'..='\u{200f}' | '\u{feff}' => Some(format!("it has the invisible character {}", c.escape_unicode())),
         c if c.is_whitespace() => Some(format!("it has the space {}: write an ordinary one", c.escape_unicode())),

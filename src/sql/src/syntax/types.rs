@@ -5,7 +5,7 @@
 use model::error::nearest;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, Result};
-use sqlparser::ast::{BinaryLength, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
+use sqlparser::ast::{BinaryLength, CharLengthUnits, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
 /// Characters that CHAR(n) and VARCHAR(n) can name at most.
 pub const LENGTH_MAX: u64 = 10_485_760;
@@ -70,6 +70,7 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
             return Err(unsupported(ty, "the type without a precision: it keeps microseconds"));
         }
         D::JSON | D::JSONB => T::Json,
+        D::Custom(name, modifiers) if name.to_string().eq_ignore_ascii_case("bpchar") => bpchar(modifiers)?,
         D::Custom(name, modifiers) if modifiers.is_empty() => named(&name.to_string())?,
         D::Interval { .. } => return Err(unsupported(ty, "an integer of the unit you need")),
         D::Array(_) => return Err(unsupported(ty, "JSON, or a table of its own")),
@@ -115,12 +116,27 @@ fn decimal(info: &ExactNumberInfo) -> Result<ColumnType> {
 fn characters(length: &Option<CharacterLength>) -> Result<Option<u32>> {
     match length {
         None | Some(CharacterLength::Max) => Ok(None),
+        Some(CharacterLength::IntegerLength { unit: Some(CharLengthUnits::Octets), .. }) => {
+            let error = Error::new(Code::Unsupported, "a length in OCTETS is not supported");
+            Err(error.with_hint("lengths count characters; CHECK (octet_length(column) <= n) counts bytes"))
+        }
         Some(CharacterLength::IntegerLength { length, .. }) => u32::try_from(*length)
             .ok()
             .filter(|n| (1..=LENGTH_MAX).contains(&u64::from(*n)))
             .map(Some)
             .ok_or_else(|| out_of_range(format!("a length of {length} characters: it goes from 1 to {LENGTH_MAX}"))),
     }
+}
+
+/// PostgreSQL's internal name of CHAR, which pg_dump writes. Without a length it takes texts of any.
+fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
+    let length = match modifiers {
+        [] => None,
+        [length] if length.parse::<u64>().is_ok() => length.parse().ok(),
+        _ => return Err(out_of_range("BPCHAR takes one length".into())),
+    };
+    let length = characters(&length.map(|length| CharacterLength::IntegerLength { length, unit: None }))?;
+    Ok(length.map_or(ColumnType::Text, |length| ColumnType::Char { length }))
 }
 
 /// Names that are no keywords: Tarantool's own, as Lua users know them.

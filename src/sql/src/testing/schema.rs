@@ -117,6 +117,7 @@ impl TableBuilder {
             indexes: Vec::new(),
             state: TableState::Operable,
             checks: Vec::new(),
+            primary_key_name: None,
             rewrites: Default::default(),
             location: Default::default(),
             durability: Durability::Replicated,

@@ -125,7 +125,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         prepare(SchemaChange::CreateSequence { name: "s".into(), sequence: Sequence::default() }),
         prepare(SchemaChange::DropTable { table: things(), cascade: true }),
         alter(Alteration::AddColumn { column }),
-        alter(Alteration::RenameColumn { from: "c1".into(), to: "other".into() }),
+        alter(Alteration::RenameColumn { from: "c1".into(), to: "other".into(), check_texts: Vec::new() }),
         alter(Alteration::DropColumn { column: "c2".into() }),
         alter(Alteration::AddCheck { check: Check { name: "c".into(), program } }),
     ];

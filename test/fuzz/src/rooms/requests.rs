@@ -86,7 +86,7 @@ fn arguments(layout: &Layout, data: &[u8]) {
         }
     }
     if let Ok(options) = args.options() {
-        let _ = (options.timeout_ms(), options.check_search(), options.projection(layout));
+        let _ = (options.timeout_ms(), options.projection(layout));
     }
 }
 

@@ -40,6 +40,7 @@ pub fn things() -> Table {
         indexes: vec![Index { id: 1, name: "by_price".into(), columns: vec![7, 15], unique: false }],
         state: TableState::Operable,
         checks: vec![],
+        primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
         durability: Durability::Replicated,

@@ -483,6 +483,7 @@ impl ExprPlanner for Operators {
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
+        crate::engine::functions::json::check_operator(&expr, &left, &right, schema)?;
         // Of other comparisons the planner knows the type, and `compared` has their meaning.
         let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
         if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)

@@ -1,14 +1,16 @@
 //! JSON in texts: `->`, `->>` and a few functions, on the text itself, of which parts are cut out as they were written.
 
+use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types};
-use crate::engine::types::marked;
+use crate::engine::types::{mark_of, marked};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
+use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::planner::RawBinaryExpr;
-use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
-use model::ColumnType;
+use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use model::json::{field, item, items, plain};
+use model::{Code, ColumnType, Error};
 use sqlparser::ast::BinaryOperator;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -53,6 +55,26 @@ pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<E
     };
     (is_text(left) && (is_text(right) || right.is_integer()))
         .then(|| call(Arc::clone(function), vec![expr.left.clone(), expr.right.clone()]))
+}
+
+/// Refuses PostgreSQL's other operators of JSON by name.
+///
+/// Errors: `Unsupported`.
+pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, schema: &DFSchema) -> DfResult<()> {
+    use BinaryOperator as O;
+    let is_json = |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| mark_of(&field) == Some(ColumnType::Json));
+    let is_of_json = match expr.op {
+        O::HashArrow | O::HashLongArrow => true,
+        // Arrays have these two.
+        O::AtArrow | O::ArrowAt => left.is_string() && right.is_string(),
+        O::Minus => is_json(&expr.left),
+        _ => false,
+    };
+    if !is_of_json {
+        return Ok(());
+    }
+    let error = Error::new(Code::Unsupported, format!("the operator {} is not supported for JSON", expr.op));
+    Err(wrap(error.with_hint("there are -> and ->>, json_extract_path and json_build_object")))
 }
 
 /// As many texts as there are arguments.

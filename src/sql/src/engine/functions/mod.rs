@@ -145,7 +145,8 @@ impl ScalarUDFImpl for Function {
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         // Functions share it, and it does not know which of them is called.
-        (self.coerce)(types).or_else(|_| wrong_types(self.name))
+        let written = if self.name == series::LIST { series::NAME } else { self.name };
+        (self.coerce)(types).or_else(|_| wrong_types(written))
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {

@@ -6,6 +6,7 @@ use crate::engine::functions::ages::moved;
 use crate::engine::functions::intervals::{Unit, parse};
 use crate::engine::functions::{Function, nullable, wrong_types};
 use crate::engine::limits::bounds::within_bounds;
+use crate::engine::types::column_type_of;
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, ListArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
@@ -15,7 +16,7 @@ use datafusion::arrow::datatypes::{
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
-use model::{Code, Error};
+use model::{Code, Error, Value};
 use std::sync::Arc;
 
 pub const NAME: &str = "generate_series";
@@ -86,9 +87,14 @@ fn is_time(ty: &DataType) -> bool {
 /// The type of a series between values of these types; None where there is none.
 pub fn type_between(types: &[&DataType]) -> Option<DataType> {
     let [first, last, step @ ..] = types else { return None };
-    let is_number = |ty: &&DataType| ty.is_integer() || ty.is_null();
+    // A text is read as a value of the other end's type.
+    let (first, last) = (if first.is_string() { last } else { first }, if last.is_string() { first } else { last });
+    let is_number = |ty: &DataType| ty.is_integer() || ty.is_null();
     match step {
-        [] | [_] if types.iter().all(is_number) => Some(DataType::Int64),
+        [] if is_number(first) && is_number(last) => Some(DataType::Int64),
+        [step] if is_number(first) && is_number(last) => {
+            (is_number(step) || step.is_string()).then_some(DataType::Int64)
+        }
         [step] if is_time(first) && is_time(last) => {
             let is_step = matches!(step, DataType::Interval(_) | DataType::Null) || step.is_string();
             // Between dates there are timestamps, as in PostgreSQL.
@@ -117,22 +123,33 @@ pub fn between(values: &[ScalarValue]) -> DfResult<Option<Range>> {
     if values.iter().any(ScalarValue::is_null) {
         return Ok(None);
     }
-    let number = |value: &ScalarValue| match value.cast_to(&ty)? {
-        ScalarValue::Int64(Some(number)) | ScalarValue::TimestampMicrosecond(Some(number), _) => Ok(number),
-        _ => Err(wrong()),
-    };
+    let number = |value: &ScalarValue| number_of(value, &ty);
     let step = match values.get(2) {
         None => Step::Number(1),
+        Some(step) if ty == DataType::Int64 => Step::Number(number(step)?),
         Some(ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text))) => {
             Step::Interval(parse(text, Unit::Second).map_err(wrap)?)
         }
-        Some(step) if ty == DataType::Int64 => Step::Number(number(step)?),
         Some(step) => match step.cast_to(&DataType::Interval(IntervalUnit::MonthDayNano))? {
             ScalarValue::IntervalMonthDayNano(Some(by)) => Step::Interval(by),
             _ => return Err(wrong()),
         },
     };
     Range::new(number(&values[0])?, number(&values[1])?, step)
+}
+
+/// A value as a number of a series of type `ty`.
+fn number_of(value: &ScalarValue, ty: &DataType) -> DfResult<i64> {
+    if let Some((text, ty)) = value.try_as_str().flatten().zip(column_type_of(ty)) {
+        return match model::text::read(text, ty).map_err(wrap)? {
+            Value::Integer(number) | Value::Timestamp(number) | Value::TimestampTz(number) => Ok(number),
+            _ => Err(wrong()),
+        };
+    }
+    match value.cast_to(ty)? {
+        ScalarValue::Int64(Some(number)) | ScalarValue::TimestampMicrosecond(Some(number), _) => Ok(number),
+        _ => Err(wrong()),
+    }
 }
 
 /// Numbers as values of the type of a series.

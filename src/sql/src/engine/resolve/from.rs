@@ -83,6 +83,9 @@ impl Resolver<'_> {
             TableFactor::Table { name, alias: known_as, args: Some(_), .. }
             | TableFactor::Function { name, alias: known_as, .. } => {
                 let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
+                if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
+                    crate::functions::check(name)?;
+                }
                 Ok(self.function(function.unwrap_or_default(), known_as, 1, before))
             }
             TableFactor::UNNEST { alias: known_as, array_exprs, .. } => {

@@ -36,8 +36,17 @@ const RENAMED: [(&str, &str); 8] = [
 ];
 
 /// Aggregates that the engine has under other names, or not as such.
-const AGGREGATES: [&str; 8] =
-    ["every", "variance", "mode", "percentile_disc", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg"];
+const AGGREGATES: [&str; 9] = [
+    "every",
+    "list_agg",
+    "variance",
+    "mode",
+    "percentile_disc",
+    "json_agg",
+    "jsonb_agg",
+    "json_object_agg",
+    "jsonb_object_agg",
+];
 
 pub fn is_aggregate_by_spelling(name: &str) -> bool {
     AGGREGATES.contains(&name)
@@ -50,11 +59,11 @@ impl Speller {
     pub fn function_renamed(&self, function: &mut Function) -> Result<Option<Expr>> {
         let [ObjectNamePart::Identifier(ident)] = &function.name.0[..] else { return Ok(None) };
         let name = fold(ident).text;
-        // JSON and JSONB are one type.
+        // JSON and JSONB are one type, and so are lists and arrays.
         let name = match name.strip_prefix("jsonb_") {
             Some(rest) => format!("json_{rest}"),
             None if name == "to_jsonb" => "to_json".to_owned(),
-            None => name,
+            None => crate::functions::array_name(&name).unwrap_or(name),
         };
         if let Some(moment) = self.moment(&name) {
             return Ok(Some(moment));

@@ -67,7 +67,7 @@ fn not_as_made() -> Error {
     Error::internal("a template is not what it was made to be")
 }
 
-/// A type in the engine's SQL. Lengths do not matter for what has been stored.
+/// A type in the engine's SQL. Stored texts fit their lengths, so only that of CHAR matters: it is padded.
 fn sql_type(ty: ColumnType) -> String {
     use ColumnType as T;
     match ty {
@@ -78,7 +78,8 @@ fn sql_type(ty: ColumnType) -> String {
         T::Real => "REAL".into(),
         T::Double => "DOUBLE PRECISION".into(),
         T::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Uuid => "VARCHAR".into(),
+        T::Char { length } => format!("CHAR({length})"),
+        T::Varchar { .. } | T::Text | T::Json | T::Uuid => "VARCHAR".into(),
         T::Varbinary => "BYTEA".into(),
         T::Date => "DATE".into(),
         T::Time => "TIME".into(),

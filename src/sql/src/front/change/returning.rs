@@ -138,7 +138,7 @@ impl Returning {
             Output::Column { at, .. } => Some(row[*at].clone()),
             Output::Computed(_) => None,
         });
-        Value::Array(values.collect()).write_shown(out);
+        Value::Array(values.collect()).write_result(out);
     }
 }
 
@@ -181,7 +181,7 @@ impl Changer<'_> {
                     Output::Column { at, .. } => value.coerce(returning.table.columns[*at].ty),
                     Output::Computed(_) => Ok(value),
                 });
-                Value::Array(shown.collect::<Result<_>>()?).write_shown(&mut set.rows);
+                Value::Array(shown.collect::<Result<_>>()?).write_result(&mut set.rows);
                 set.count += 1;
             }
         }

@@ -1,0 +1,86 @@
+//! Better errors for statements that the parser has refused, where its own message points to the wrong cause.
+
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::position::{Position, error_at, from_parser};
+use model::{Code, Error};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// Subqueries inside one another that are parsed again to find an error.
+const SUBQUERIES_MAX: usize = 4;
+
+/// The error to report for a statement at which `parser` has stopped.
+pub(super) fn explain(error: Error, text: &str, parser: Parser<'_>, recursion_max: usize) -> Error {
+    if error.code != Code::Syntax {
+        return error;
+    }
+    let stopped = parser.index();
+    let tokens = parser.into_tokens();
+    let feature = (0..tokens.len()).find_map(|at| unsupported(text, &tokens[at..]));
+    feature.or_else(|| in_subquery(text, &tokens, stopped, recursion_max)).unwrap_or(error)
+}
+
+fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
+    match token.map(|token| &token.token) {
+        Some(Token::Word(word)) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+/// The refusal of a feature that the tokens begin with, and that the parser knows in some forms only or not at all.
+fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
+    use Keyword as K;
+    let refuse = |what: &str, hint: &str| {
+        let at = Position::of(tokens[0].span.start);
+        Some(error_at(Code::Unsupported, format!("{what} is not supported"), text, at).with_hint(hint))
+    };
+    match (&tokens.first()?.token, &tokens.get(1)?.token) {
+        (Token::Placeholder(_), Token::SingleQuotedString(_)) => refuse("the JSON operator ?", JSON_KEYS),
+        (Token::Placeholder(_), sign @ (Token::Pipe | Token::Ampersand)) if keyword(tokens.get(2)) == K::ARRAY => {
+            refuse(&format!("the JSON operator ?{sign}"), JSON_KEYS)
+        }
+        _ => match [0, 1, 2].map(|at| keyword(tokens.get(at))) {
+            [K::FOR, K::UPDATE, _] => refuse("FOR UPDATE", NO_LOCKS),
+            [K::FOR, K::SHARE, _] => refuse("FOR SHARE", NO_LOCKS),
+            [K::FOR, K::NO, K::KEY] => refuse("FOR NO KEY UPDATE", NO_LOCKS),
+            [K::FOR, K::KEY, K::SHARE] => refuse("FOR KEY SHARE", NO_LOCKS),
+            _ => None,
+        },
+    }
+}
+
+const JSON_KEYS: &str = "? stands for a parameter; write value -> 'key' IS NOT NULL";
+pub(super) const NO_LOCKS: &str =
+    "no statement holds a lock; to take rows that nobody else gets, use DELETE or UPDATE with RETURNING";
+
+/// The error of the subquery in which the parser has stopped. When a subquery in FROM has one, the parser drops it, reads
+/// the parenthesis again as a join of a table called SELECT, and reports why that fails.
+fn in_subquery(text: &str, mut tokens: &[TokenWithSpan], mut stopped: usize, recursion_max: usize) -> Option<Error> {
+    let mut found = None;
+    for _ in 0..SUBQUERIES_MAX {
+        let Some(start) = open_subquery(tokens, stopped) else { break };
+        tokens = &tokens[start..];
+        let mut parser = Parser::new(&PicodataDialect)
+            .with_recursion_limit(recursion_max)
+            .with_tokens_with_locations(tokens.to_vec());
+        let Err(error) = parser.parse_query().and_then(|_| parser.expect_token(&Token::RParen)) else { break };
+        let near = Position::of(parser.peek_token_ref().span.start).unwrap_or_else(|| Position::end(text));
+        found = Some(from_parser(error, text, Some(near)));
+        stopped = parser.index();
+    }
+    found
+}
+
+/// Where the innermost subquery begins whose parenthesis is still open before the token at `stopped`.
+fn open_subquery(tokens: &[TokenWithSpan], stopped: usize) -> Option<usize> {
+    let mut open = Vec::new();
+    for (at, token) in tokens.iter().enumerate().take(stopped) {
+        match token.token {
+            Token::LParen => open.push(at + 1),
+            Token::RParen => open.truncate(open.len().saturating_sub(1)),
+            _ => {}
+        }
+    }
+    open.into_iter().rfind(|start| matches!(keyword(tokens.get(*start)), Keyword::SELECT | Keyword::WITH))
+}

@@ -19,7 +19,7 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
         T::SmallInt | T::Integer | T::BigInt | T::Unsigned => integer(text, ty),
         T::Real | T::Double => double(text, ty),
         T::Decimal { .. } => Value::Decimal(decimal(text, ty)?).coerce(ty),
-        T::Varbinary => Ok(Value::Bytes(bytes(text))),
+        T::Varbinary => bytes(text).map(Value::Bytes),
         T::Uuid | T::Date | T::Time | T::Timestamp | T::TimestampTz => Value::Text(trimmed.to_owned()).coerce(ty),
         T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => Value::Text(text.to_owned()).coerce(ty),
     }
@@ -105,8 +105,12 @@ fn boolean(text: &str) -> Option<bool> {
 }
 
 /// The bytes that a text stands for: those of `escaped_bytes`, or its own if its backslashes are no escapes (`C:\temp`).
-pub(crate) fn bytes(text: &str) -> Vec<u8> {
-    escaped_bytes(text).unwrap_or_else(|_| text.into())
+///
+/// Errors: `WrongType` for `\x` and an odd number of hexadecimal digits, which is more likely cut off than meant as it is.
+pub(crate) fn bytes(text: &str) -> Result<Vec<u8>> {
+    let is_hexadecimal =
+        || text.strip_prefix("\\x").is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    escaped_bytes(text).or_else(|error| if is_hexadecimal() { Err(error) } else { Ok(text.into()) })
 }
 
 /// Reads `\x` and pairs of hexadecimal digits as those bytes, any other text as its own, in which `\000` is a byte in octal
@@ -192,9 +196,10 @@ mod tests {
         assert_eq!(bytes("\\x"), Ok(Value::Bytes(Vec::new())));
         assert_eq!(bytes("ü"), Ok(Value::Bytes(vec![0xc3, 0xbc])));
         assert_eq!(bytes("a\\000\\377b\\\\"), Ok(Value::Bytes(vec![b'a', 0, 255, b'b', b'\\'])));
-        for text in ["\\", "a\\b", "\\400", "\\08", "\\x0", "\\xyz", "\\\\host\\share"] {
+        for text in ["\\", "a\\b", "\\400", "\\08", "\\xyz", "\\\\host\\share"] {
             assert_eq!(escaped_bytes(text).map_err(|error| error.code), Err(Code::WrongType), "{text}");
             assert_eq!(bytes(text), Ok(Value::Bytes(text.into())), "{text}");
         }
+        assert_eq!(bytes("\\x0"), Err(Code::WrongType));
     }
 }

@@ -96,7 +96,7 @@ impl Value {
                 return Err(Error::new(Code::WrongType, what));
             }
             (T::Varbinary, Value::Bytes(b)) => Value::Bytes(b),
-            (T::Varbinary, Value::Text(s)) => Value::Bytes(text::bytes(&s)),
+            (T::Varbinary, Value::Text(s)) => Value::Bytes(text::bytes(&s)?),
             (T::Uuid, Value::Uuid(u)) => Value::Uuid(u),
             (T::Uuid, Value::Text(s)) => Value::Uuid(parse_uuid(&s)?),
             (T::Date, Value::Date(d)) => Value::Date(d),

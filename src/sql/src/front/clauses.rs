@@ -11,8 +11,8 @@ use crate::syntax::{PUBLIC, fold};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
-    AccessExpr, DataType, DuplicateTreatment, Expr, Function, FunctionArguments, GroupByExpr, LimitClause,
-    ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor, TableAlias, TableFactor, With,
+    AccessExpr, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
+    SelectFlavor, TableAlias, TableFactor, With,
 };
 
 /// Calls of functions that SQL does not list get the schema's name, unless the text is `stored`: the engine wrote its
@@ -154,7 +154,6 @@ impl walk::Change for Clauses {
                     function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
                     Ok(())
                 }
-                [ObjectNamePart::Identifier(name)] if functions::is_scalar(&fold(name).text) => scalar_call(function),
                 _ => Ok(()),
             },
             _ => Ok(()),
@@ -206,26 +205,6 @@ impl walk::Change for Clauses {
             other => refuse(true, &format!("{other} in FROM")),
         }
     }
-}
-
-/// The planner drops the clauses of aggregates and window functions from a call of any other function.
-///
-/// Errors: `InvalidStatement`.
-fn scalar_call(function: &Function) -> Result<()> {
-    let Function { name, uses_odbc_syntax: _, parameters: _, args, filter, null_treatment, over, within_group } =
-        function;
-    let list = if let FunctionArguments::List(list) = args { Some(list) } else { None };
-    let clauses = [
-        (filter.is_some(), "FILTER"),
-        (over.is_some(), "OVER"),
-        (!within_group.is_empty(), "WITHIN GROUP"),
-        (null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
-        (list.is_some_and(|list| list.duplicate_treatment == Some(DuplicateTreatment::Distinct)), "DISTINCT"),
-        (list.is_some_and(|list| !list.clauses.is_empty()), "clause after its arguments"),
-    ];
-    let Some((_, clause)) = clauses.into_iter().find(|(is_written, _)| *is_written) else { return Ok(()) };
-    let message = format!("{name} is neither an aggregate nor a window function, and takes no {clause}");
-    Err(Error::new(Code::InvalidStatement, message))
 }
 
 fn alias(alias: Option<&TableAlias>) -> Result<()> {

@@ -60,16 +60,6 @@ pub fn array_name(name: &str) -> Option<String> {
     NAMES.contains(own.as_str()).then_some(own)
 }
 
-/// Whether a listed function is neither an aggregate nor a window function.
-pub fn is_scalar(name: &str) -> bool {
-    static OTHERS: LazyLock<HashSet<&'static str>> = LazyLock::new(|| {
-        let lines = aggregates::AGGREGATES.lines().chain(aggregates::WINDOWS.lines());
-        lines.flat_map(|line| names_of(line).split(", ")).collect()
-    });
-    let own = array_name(name).or_else(|| Some(format!("json_{}", name.strip_prefix("jsonb_")?)));
-    !OTHERS.contains(own.as_deref().unwrap_or(name))
-}
-
 /// Functions of the engine whose argument is a lambda expression, which the dialect does not have.
 fn takes_lambda(name: &str) -> bool {
     let rest = name.strip_prefix("array_").or_else(|| name.strip_prefix("list_"));

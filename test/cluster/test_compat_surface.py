@@ -1,40 +1,30 @@
-"""Whatever users could write with commit f16df73 they can write today: each line of `test/compat/surface.txt`.
+"""Whatever users could write with commits f16df73 and 684f1fe they can write today: each line of their surface files.
 
-A line has a kind, a name and notes, two spaces between. `test/compat/surface.sql` has statements for the kind `sql`.
+`test_compat_options.py` tries the options and the parts of roles, and `test_compat_types.py` the types of results.
 """
 
-import collections
+import json
 import re
 import subprocess
 
 import pytest
 from harness import PASSWORD, ROOT, environment
-from tarantool.error import DatabaseError
+from programs import deploy, user
+from surface import FILES, FOLDER, SURFACE, lines_of, names
+from tarantool.error import DatabaseError, Error
 
-FOLDER = ROOT / "test/compat"
 NO_SUCH_FUNCTION = 20104
 # Tarantool's own codes of a function that is not there, or whose library has no such symbol.
 TARANTOOL_MISSING = {33, 99}
-# SQL functions that were parts of the engine, in no documentation, and answered by accident.
+# Names that answered by accident at f16df73: the parts that plans are made of, and functions of the engine that need
+# files, unions or the metadata that marks our own types.
 INSIDE = """
-    any_match array_agg_over array_any_match array_filter array_first array_transform arrow_field
-    arrow_metadata arrow_typeof as_written concatenate date_add_days date_at_time date_days_between
-    decimal_divide element_at file_row_index float_add float_divide float_multiply float_subtract get_field
-    input_file_name integer_add integer_multiply integer_subtract interval_length interval_multiply json_part
-    json_part_text like_pattern list_any_match list_filter list_first list_transform make_map map map_entries
-    map_extract map_keys map_values named_struct only_row similar_pattern sorted_list sorted_text
-    string_agg_over struct time_add_interval time_between timestamp_between trim_padding union_extract
-    union_tag with_metadata
+    array_agg_over as_written concatenate date_add_days date_at_time date_days_between decimal_divide file_row_index
+    float_add float_divide float_multiply float_subtract input_file_name integer_add integer_multiply integer_subtract
+    interval_length interval_multiply json_part json_part_text like_pattern only_row similar_pattern sorted_list
+    sorted_text string_agg_over time_add_interval time_between timestamp_between trim_padding union_extract union_tag
+    with_metadata
 """
-
-SURFACE = collections.defaultdict(list)
-for line in (FOLDER / "surface.txt").read_text().splitlines():
-    kind, name, *notes = line.split("  ")
-    SURFACE[kind].append((name, "  ".join(notes)))
-
-
-def names(kind):
-    return [name for name, _ in SURFACE[kind]]
 
 
 @pytest.fixture(scope="module")
@@ -58,13 +48,16 @@ def test_every_kind_of_line_is_looked_at():
     looked_at = {
         "function", "start option", "setting", "function option", "crud operation", "crud condition", "answer field",
         "command line", "environment", "prompt command", "file in data_dir", "make", "make variable", "error",
-        "sql type", "sql", "sql feature", "sql function", "sql window function",
+        "sql type", "sql", "sql feature", "sql function", "sql window function", "system table", "privilege role",
+        "audit event", "state of a task", "state of a role", "file of a role", "role.yaml", "role", "tx",
     }  # fmt: skip
     assert set(SURFACE) == looked_at
 
 
 def test_functions(one):
     for name, notes in SURFACE["function"]:
+        if name.startswith("ROLE."):
+            continue  # test_compat_options.py has a role.
         path = re.match(r"picodata\.([\w.]+)", name)[1]
         assert one.eval(f"return type(require('picodata').{path})") == ["function"], name
         if "IPROTO" in notes and path != "recover":
@@ -82,35 +75,6 @@ def test_start_options_and_settings(one):
         one.call("set_setting", name, None)
 
 
-def test_options_of_functions(one):
-    values = {
-        "timeout": 5, "rows_max": 100, "memory_max_mb": 64, "fields": ["id"], "noreturn": True, "bucket_id": 1,
-        "mode": "read", "vshard_router": "x", "fetch_latest_metadata": True, "force_map_call": True, "fullscan": True,
-        "batch_size": 10, "yield_every": 10, "request_timeout": 5, "prefer_replica": True, "balance": True,
-    }  # fmt: skip
-    for function, option in map(lambda entry: (entry[0], entry[1]), SURFACE["function option"]):
-        if function == "picodata.sql":
-            one.call("sql", "SELECT 1", [], {option: values[option]})
-        elif function.startswith("picodata.crud.*") and "_many" not in function:
-            one.call("crud.get", "t", 1, {option: values[option]})
-    assert len(one.call("crud.select", "t", None, {"first": 1})["rows"]) == 1
-    assert one.call("crud.select", "t", None, {"after": [1, "one", 10]})["rows"] == [[2, "two", 20]]
-    one.call("crud.replace_many", "t", [[1, "one", 10]], {"rollback_on_error": True, "stop_on_error": True})
-    columns = [{"name": "a", "type": "integer"}, {"name": "b", "type": "text", "nullable": True}, ["c", "integer"]]
-    one.call(
-        "create_table",
-        {
-            "name": "made", "columns": columns, "primary_key": ["a"], "distribution": "sharded", "sharding_key": ["a"],
-            "tier": "default", "engine": "memtx", "durability": "local", "if_not_exists": True, "timeout": 10,
-        },
-    )  # fmt: skip
-    formatted = [{"name": "a", "type": "integer", "is_nullable": False}]
-    one.call("create_table", {"name": "made_too", "format": formatted, "primary_key": ["a"], "distribution": "global"})
-    index = {"name": "made_b", "columns": ["a", "b"], "unique": True, "if_not_exists": True, "timeout": 10}
-    one.call("create_index", "made", index)
-    one.call("drop_table", "made", {"if_exists": True, "timeout": 10})
-
-
 def test_crud_operations_and_conditions(one):
     one.sql("INSERT INTO t VALUES (5, 'abc', 12)")
     values = {"=": 12, "+": 1, "-": 1, "&": 15, "|": 1, "^": 1}
@@ -121,38 +85,13 @@ def test_crud_operations_and_conditions(one):
         assert one.call("crud.count", "t", [[condition, "id", 2]]) >= 1, condition
 
 
-def test_fields_of_answers(one):
-    """Names in results that a cluster without moves, lost instances and running scans has."""
-    answers = {
-        "picodata.sql": {**one.call("sql", "SELECT 1 AS a"), **one.call("sql", "DELETE FROM t WHERE id = 999")},
-        "picodata.queries": one.call("queries"),
-        "picodata.settings": one.call("settings"),
-        "picodata.options": one.call("options"),
-        "picodata.status": one.call("status"),
-    }
-    missing = []
-    for function, path in ((name, notes) for name, notes in SURFACE["answer field"] if name in answers):
-        value = answers[function]
-        for part in path.split("."):
-            if isinstance(value, dict) and part.removesuffix("[]") not in value:
-                missing.append((function, path))
-                break
-            value = value[part.removesuffix("[]")] if part != "[]" else value
-            if part.endswith("[]"):
-                if not value:
-                    break
-                value = value[0]
-    # `results` is a transaction's, `error` an instance's that did not answer, `leaving` one's that does.
-    allowed = {("picodata.sql", "results"), ("picodata.queries", "instances[].error")}
-    assert set(missing) <= allowed
-
-
 def test_commands_of_the_command_line(one):
     program = ROOT / "lua/bin/picodata"
     shown = subprocess.run([program, "help"], env=environment(), capture_output=True, text=True, timeout=60).stdout
     for name in names("command line"):
         command = re.match(r"picodata (\w+)", name)
         assert not command or f"picodata {command[1]}" in shown or command[1] == "help", name
+        assert [flag for flag in re.findall(r"--[a-z-]+", name) if flag not in f"--help {shown}"] == [], name
     environ = {**environment(), "PICODATA_PASSWORD": PASSWORD, "HOME": "/nonexistent"}
     prompt = "\\d\n\\d t\n\\s\n\\timing\n\\?\n\\q\n"
     done = subprocess.run(
@@ -186,6 +125,44 @@ def test_error_codes():
         assert (codes[number], retried[number]) == (name, retry)
 
 
+def test_columns_of_system_tables_keep_their_order_and_types(one):
+    tables = {}
+    for table, notes in SURFACE["system table"]:
+        tables.setdefault(table, []).append(notes.split("  ")[:2])
+    for table, columns in tables.items():
+        today = [[c["name"], c["type"]] for c in one.call("sql", f"SELECT * FROM {table}")["metadata"]]
+        assert today[: len(columns)] == columns, table
+
+
+def test_privilege_roles(one):
+    assert set(names("privilege role")) <= {name for [name] in one.sql("SELECT name FROM _pico_user")}
+
+
+def test_states_of_tasks_and_roles_are_documented():
+    for kind, page in (("state of a task", "tasks.md"), ("state of a role", "roles.md")):
+        text = (ROOT / "docs" / page).read_text()
+        assert [state for state in names(kind) if f"`{state}`" not in text] == []
+
+
+def test_events_of_the_audit(workshop):
+    instance = workshop.cluster(1, audit="audit.jsonl").start()[0]
+    instance.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    instance.sql("CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1'")
+    client = user(instance, "app", "SELECT ON t", "EXECUTE ON PROCEDURE p")
+    instance.sql("ALTER USER app SET audit = 'read,write'")
+    client.call("crud.get", "t", 1)
+    client.call("call", "t", 1, "read", "p", [])
+    assert code_of(client.sql, "DELETE FROM t")
+    with pytest.raises(Error):
+        instance.connect("app", "another password")
+    instance.stop()
+    found = {}
+    for event in map(json.loads, (instance.folder / "data/audit.jsonl").read_text().splitlines()):
+        found.setdefault(event["event"], set()).update(event)
+    for event, fields in SURFACE["audit event"]:
+        assert set(fields.split(", ")) <= found[event], event
+
+
 def test_sql_types(one):
     in_results = {"char": "text", "varchar": "text", "unsigned": "bigint"}
     for at, (spelled, notes) in enumerate(SURFACE["sql type"]):
@@ -198,16 +175,28 @@ def test_sql_types(one):
         one.sql(f"DROP TABLE typed_{at}")
 
 
-def test_sql_statements(workshop):
-    instance = workshop.cluster(1).start()[0]
-    text = (FOLDER / "surface.sql").read_text().split("\n\n", 1)[1]
-    lines = text.splitlines()
-    assert {line.removeprefix("-- ") for line in lines if line.startswith("--")} == set(names("sql"))
+@pytest.mark.parametrize("file", FILES)
+def test_sql_statements(workshop, file):
+    """The `.sql` file beside a surface file has statements for each of its lines of the kind `sql`."""
+    cluster = workshop.cluster(1).start()
+    instance = cluster[0]
+    deploy(instance, "shop", "function role.tasks.nothing() end")
+    instance.sql("CREATE TIER second WITH (bucket_count = 30)")
+    cluster.add(tier="second").start()
+    cluster.wait_whole().wait_on(instance, lambda i: i.replicaset("second_1")["buckets"] == 30, "the second tier")
+    lines = (FOLDER / file).with_suffix(".sql").read_text().split("\n\n", 1)[1].splitlines()
+    assert {line.removeprefix("-- ") for line in lines if line.startswith("--")} == {
+        n for n, _ in lines_of(file)["sql"]
+    }
     refused = {}
     for statement in (line.rstrip(";") for line in lines if not line.startswith("--")):
-        parameters = [1] * max(statement.count("?"), int("$1" in statement))
+        value = "long enough" if "PASSWORD ?" in statement else 1
+        parameters = [value] * max(statement.count("?"), int(bool(re.search(r"\$1\b", statement))))
         try:
-            instance.sql(statement, *parameters)
+            if statement.startswith("picodata.balance"):
+                instance.eval(f"require('picodata').{statement.removeprefix('picodata.')}")
+            else:
+                instance.sql(statement, *parameters)
         except DatabaseError as error:
             refused[statement] = error.args
     assert not refused
@@ -230,6 +219,8 @@ def test_sql_functions(one):
     missing = []
     calls = names("sql function") + [f"{name} OVER ()" for name in names("sql window function")]
     for call in calls:
-        if code_of(one.sql, f"SELECT {call}") == NO_SUCH_FUNCTION:
+        # Some functions are rewritten to others, and exist only with the right number of arguments.
+        shapes = (call.replace("()", f"({arguments})", 1) for arguments in ("", "1", "1, 1"))
+        if all(code_of(one.sql, f"SELECT {shape}") == NO_SUCH_FUNCTION for shape in shapes):
             missing.append(call)
     assert set(missing) == {f"{name}()" for name in INSIDE.split()}

@@ -6,6 +6,8 @@ local utf8 = require('utf8')
 
 local script = {}
 
+local PIECES_PER_YIELD = 5000
+
 -- What files begin with that say how they are written.
 local BYTE_ORDER_MARKS = {
     {'\239\187\191', 'UTF-8'},
@@ -52,6 +54,18 @@ function script.decode(bytes, first_line)
     end
     -- Line ends of old Macs; in all others a carriage return is white space.
     return bytes:find('\n', 1, true) and bytes or (bytes:gsub('\r', '\n'))
+end
+
+--- The text of a file, decoded. Raises a message that names the file.
+function script.read_file(path)
+    local file, reason = io.open(path, 'rb')
+    if not file then error(reason, 0) end
+    local bytes, failure = file:read('*a')
+    file:close()
+    if not bytes then error(('%s: %s'):format(path, failure), 0) end
+    local is_text, text = pcall(script.decode, bytes)
+    if not is_text then error(('%s: %s'):format(path, text), 0) end
+    return text
 end
 
 --- What `read` returns until it returns nil, in parts of whole lines, decoded.
@@ -127,6 +141,44 @@ local function blank_end(text, at)
         if text:sub(at, at + 1) == '/*' then at = (comment_end(text, at) or #text) + 1 end
     until at == before
     return at
+end
+
+--- An iterator over the pieces of a text: 'comment', 'quoted' (a string or a name) or 'code', with the first and the
+-- last position of the piece. A semicolon is a piece of its own, and a comment does not include the end of its line.
+-- `yield`, if given, is called now and then.
+function script.pieces(text, yield)
+    local at, count = 1, 0
+    return function()
+        if at > #text then return nil end
+        count = count + 1
+        if yield and count % PIECES_PER_YIELD == 0 then yield() end
+        local first, kind, last = at, 'code', text:find("[;'\"$/-]", at) or #text + 1
+        if last > first then
+            last = last - 1
+        else
+            local two = text:sub(at, at + 1)
+            last = token_end(text, at) or #text
+            if two == '--' and text:sub(last, last) == '\n' then last = last - 1 end
+            kind = (two == '--' or two == '/*') and 'comment' or last > first and 'quoted' or 'code'
+        end
+        at = last + 1
+        return kind, first, last
+    end
+end
+
+--- The text without comments, and with single spaces between its words. Within quotes only CRLF changes, to LF.
+function script.normalize(text, yield)
+    local parts, is_after_space = {}, true
+    for kind, first, last in script.pieces(text, yield) do
+        local piece = kind == 'comment' and ' ' or text:sub(first, last)
+        piece = kind == 'quoted' and piece:gsub('\r\n', '\n') or piece:gsub('%s+', ' ')
+        if is_after_space and piece:sub(1, 1) == ' ' then piece = piece:sub(2) end
+        if piece ~= '' then
+            table.insert(parts, piece)
+            is_after_space = piece:sub(-1) == ' '
+        end
+    end
+    return table.concat(parts):rstrip()
 end
 
 local ENDS_TRANSACTION = {COMMIT = true, END = true, ROLLBACK = true}

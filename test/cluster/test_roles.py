@@ -110,6 +110,8 @@ def test_configuration_is_checked_before_anything_changes_and_secrets_stay_hidde
     assert "with ***" in refusal("PROCEDURE", db.call, "role.call", "conf.fail")
     assert notes(db, "conf") == [1]
     assert "not with ***" in refusal("ROLE_FAILED", db.call, "role.configure", "conf", {"size": 7})
+    restored = db.call("role.status", "conf")
+    assert (restored["state"], restored["config"]["size"], notes(db, "conf")[-1]) == ("healthy", 1, 1)
     assert db.call("role.configure", "conf", {"size": 2})["state"] == "healthy"
     assert not any("s3cr3t" in instance.log() for instance in cluster)
 

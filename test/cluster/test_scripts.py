@@ -1,8 +1,9 @@
-"""How the command takes SQL scripts apart, without a server."""
+"""How the command takes SQL scripts and migrations apart, without a server."""
 
 import json
 import subprocess
 
+import pytest
 from harness import environment
 
 CODE = """
@@ -40,3 +41,69 @@ def test_a_long_line_takes_no_longer_than_many_short_ones():
 def test_only_the_beginning_of_a_file_has_a_mark():
     text = "SELECT 'a\n\ufeffb'"
     assert statements("\ufeffSELECT 1;\n", "SELECT 'a\n", "\ufeffb';\n") == ["SELECT 1", text]
+
+
+def migration(text):
+    code = "io.write(require('json').encode(require('picodata.migration').read(io.read('*a')))) os.exit(0)"
+    words = ["tarantool", "-e", code]
+    done = subprocess.run(words, input=text, env=environment(), capture_output=True, text=True, timeout=30)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+@pytest.mark.parametrize(
+    "marker",
+    [
+        "-- down",
+        "  --==== DOWN ====\r",
+        "-- +migrate Down notransaction",
+        "-- migrate:down transaction:false",
+        "-- //@UNDO",
+        "-- !Downs",
+        "---- create above / drop below ----",
+    ],
+)
+def test_the_markers_of_other_tools_split_a_migration(marker):
+    file = migration(f"UPDATE a SET n = 1;\n{marker}\nUPDATE a SET n = 0;")
+    assert (file["up"], file["down"], file.get("refusal")) == (["UPDATE a SET n = 1"], ["UPDATE a SET n = 0"], None)
+
+
+@pytest.mark.parametrize(
+    "between",
+    [
+        " -- down\n",
+        "\n/* down */\n",
+        "\n/*\n * Down migration\n */\n",
+        "\n-- undo\n",
+        "\n-- Revert the prices\n",
+        "\n-- To roll back:\n",
+        "\n-- Down migration for prices\n",
+        "\n-- down (do not run by hand)\n",
+        "\n-- migrate:down some:option\n",
+        "\n-- down\nSELECT 1;\n-- up\n",
+    ],
+)
+def test_a_comment_that_may_be_a_marker_has_the_migration_refused(between):
+    assert "hint" in migration(f"UPDATE a SET n = 1;{between}UPDATE a SET n = 0;")["refusal"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT 1;\n-- Down payments are in cents\nSELECT 2;",
+        "SELECT 1;\n-- Rollback is not possible\nSELECT 2;",
+        "SELECT 1; -- round down\nSELECT 2;",
+        "-- Revert the prices of 007\nSELECT 1; SELECT 2;",
+        "SELECT 1; SELECT 2;\n--rollback DROP TABLE a;",
+        "SELECT 1, -- down\n 2; SELECT '\n-- down\n';",
+        "SELECT 1; SELECT $$\n-- down\n$$;",
+    ],
+)
+def test_prose_and_strings_are_no_markers(text):
+    file = migration(text)
+    assert len(file["up"]) == 2 and "down" not in file and "refusal" not in file
+
+
+def test_comments_and_layout_are_no_part_of_a_migration_but_strings_are():
+    text = "SELECT a, -- first\r\n\t b /* c */ FROM t WHERE s = ' -- x\r\n  y' ;\r\nSELECT 1-1"
+    assert migration(text)["normalized"] == "SELECT a, b FROM t WHERE s = ' -- x\n  y';SELECT 1-1"

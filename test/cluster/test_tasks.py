@@ -330,11 +330,13 @@ def test_bad_input_is_named_and_leaves_no_task(db):
 
 def test_handlers_wait_for_start_and_have_the_configuration_everywhere(cluster, db):
     code = """local n
-    function role.start(config) assert(config.n ~= 13) n = config.n end
+    function role.start(config) assert(not rawget(outside, 'is_broken') or config.n == 2) n = config.n end
     function role.stop() n = nil end
     function role.tasks.started() return n + 0 end
     function role.functions.given() return role_config().n end"""
     deploy(db, "late", code, place="masters", config={"n": {"type": "integer", "default": 1}})
+    for instance in cluster:
+        instance.eval("rawset(_G, 'is_broken', true)")
     refusal("ROLE_FAILED", db.call, "role.configure", "late", {"n": 13})
     task = submit(db, "late.started", semantics="at_most_once")
     assert "healthy version" in db.call("task.get", task)["waits_for"]

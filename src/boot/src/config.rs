@@ -4,6 +4,7 @@
 //! prints.
 
 use crate::address::Address;
+use crate::yaml;
 use model::error::nearest;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
@@ -66,7 +67,7 @@ pub const KEYS: &[Key] = &[
     Key { name: "data_dir", takes: "the folder for this instance's data; made when missing", default: "the name" },
     Key { name: "listen", takes: "the address to listen on", default: "'127.0.0.1:3301'" },
     Key { name: "advertise", takes: "the address that others reach it by", default: "listen" },
-    Key { name: "peers", takes: "addresses of instances to find the cluster by", default: "{advertise}" },
+    Key { name: "peers", takes: "one address, or a list of them, to find the cluster by", default: "{advertise}" },
     Key { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
     Key { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
     Key { name: "labels", takes: "a table such as {kind='compute'}", default: "{}" },
@@ -87,10 +88,14 @@ pub const KEYS: &[Key] = &[
         takes: "what instances know one another by",
         default: "the cluster's name, on loopback only",
     },
-    Key { name: "memtx_memory", takes: "bytes for memtx tables, 33554432 to 4398046510080", default: "1073741824" },
+    Key {
+        name: "memtx_memory",
+        takes: "bytes for memtx tables, or a size such as '2G'; 33554432 to 4398046510080",
+        default: "1073741824",
+    },
     Key { name: "wal_mode", takes: "'write' or 'fsync'", default: "'write'" },
     Key { name: "log", takes: "a file name, or 'pipe: ...'", default: "standard error" },
-    Key { name: "log_level", takes: "0 to 7", default: "5" },
+    Key { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
     Key { name: "audit", takes: "a file name", default: "none" },
     Key { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
     Key { name: "join_timeout", takes: "seconds to go on looking for the cluster before giving up", default: "no end" },
@@ -102,6 +107,8 @@ const NAME_BYTES_MAX: usize = 63;
 const PEERS_MAX: usize = 1000;
 /// The most that Tarantool takes as `memtx_memory`.
 const MEMTX_BYTES_MAX: i64 = 4_398_046_510_080;
+/// Tarantool's names of the log levels, from 0.
+const LOG_LEVELS: [&str; 8] = ["fatal", "syserror", "error", "crit", "warn", "info", "verbose", "debug"];
 
 /// Reads values by key, remembering which were asked for.
 struct Table {
@@ -228,10 +235,13 @@ impl Table {
             };
             let item = match known.name {
                 "peers" => read_strings(&mut reader),
-                "failure_domain" | "labels" => read_map(&mut reader),
+                "failure_domain" | "labels" => read_map(key, &mut reader),
                 _ => reader.value().map(Item::Scalar),
             };
-            let item = item.map_err(|_| wrong(known.name, "has a value of the wrong type"))?;
+            let item = item.map_err(|error| match error.code {
+                Code::Config => error,
+                _ => wrong(known.name, "has a value of the wrong type"),
+            })?;
             values.insert(key.to_owned(), item);
         }
         Ok(Self { values })
@@ -267,8 +277,20 @@ impl Table {
         }
     }
 
+    /// A value that may be written as a string, as all in a YAML file are.
+    fn number(&mut self, key: &str) -> Option<Value> {
+        let value = self.scalar(key)?;
+        let Value::Text(text) = &value else { return Some(value) };
+        let spelled = match key {
+            "memtx_memory" => size_in_bytes(text),
+            "log_level" => log_level(text),
+            _ => None,
+        };
+        Some(spelled.map(Value::Integer).or_else(|| yaml::number(text)).unwrap_or(value))
+    }
+
     fn integer(&mut self, key: &str, min: i64, max: i64) -> Result<Option<i64>> {
-        let number = match self.scalar(key) {
+        let number = match self.number(key) {
             None => return Ok(None),
             Some(Value::Integer(i)) => i,
             Some(Value::Double(d)) if d.fract() == 0.0 && d.abs() < 1e15 => d as i64,
@@ -281,7 +303,7 @@ impl Table {
     }
 
     fn seconds(&mut self, key: &str) -> Result<Option<f64>> {
-        match self.scalar(key) {
+        match self.number(key) {
             None => Ok(None),
             Some(Value::Integer(i)) if i > 0 => Ok(Some(i as f64)),
             Some(Value::Double(d)) if d > 0.0 => Ok(Some(d)),
@@ -325,20 +347,43 @@ fn in_key(key: &str, error: Error) -> Error {
     Error { message: format!("picodata.start: {key}: {}", error.message), ..error }
 }
 
+/// `512M`, `1.5 GB`, `2GiB`. All units are powers of 1024, as in PostgreSQL.
+fn size_in_bytes(text: &str) -> Option<i64> {
+    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
+    let unit = unit.to_ascii_lowercase();
+    let prefix = unit.strip_suffix('b').unwrap_or(&unit);
+    let power =
+        ["", "k", "m", "g", "t"].iter().position(|known| *known == prefix.strip_suffix('i').unwrap_or(prefix))?;
+    Some((number.trim().parse::<f64>().ok()? * 1024_f64.powi(power as i32)) as i64)
+}
+
+fn log_level(name: &str) -> Option<i64> {
+    let name = if name.eq_ignore_ascii_case("warning") { "warn" } else { name };
+    LOG_LEVELS.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|level| level as i64)
+}
+
 fn read_strings(reader: &mut Reader<'_>) -> Result<Item> {
     if reader.take_nil() {
         return Ok(Item::Scalar(Value::Null));
     }
-    let count = reader.array_len()?;
+    let count = if Reader::new(reader.rest()).str().is_ok() { 1 } else { reader.array_len()? };
     (0..count).map(|_| reader.str().map(str::to_owned)).collect::<Result<_>>().map(Item::Strings)
 }
 
-fn read_map(reader: &mut Reader<'_>) -> Result<Item> {
+fn read_map(key: &str, reader: &mut Reader<'_>) -> Result<Item> {
     if reader.take_nil() || reader.peek()? == 0x90 && reader.array_len()? == 0 {
         return Ok(Item::Map(BTreeMap::new()));
     }
     let count = reader.map_len()?;
-    let pairs = (0..count).map(|_| Ok((reader.str()?.to_owned(), reader.str()?.to_owned())));
+    let pairs = (0..count).map(|_| {
+        let name = reader.str()?.to_owned();
+        match reader.value() {
+            Ok(Value::Text(text)) => Ok((name, text)),
+            Ok(Value::Integer(number)) => Ok((name, number.to_string())),
+            Ok(Value::Boolean(flag)) => Ok((name, flag.to_string())),
+            _ => Err(wrong(key, &format!("needs a string for \"{name}\""))),
+        }
+    });
     pairs.collect::<Result<_>>().map(Item::Map)
 }
 
@@ -420,13 +465,43 @@ mod tests {
         assert!(with("replication_factor", Value::Integer(0)).contains("can not be 0"));
         assert!(with("replication_factor", text("two")).contains("is an integer"));
         assert!(with("bucket_count", Value::Double(1.5)).contains("is an integer"));
-        assert!(with("peers", text("127.0.0.1:1")).contains("wrong type"));
+        assert!(with("peers", Value::Integer(3301)).contains("wrong type"));
         assert!(with("peers", Value::Array(vec![])).contains("1 to 1000 addresses"));
         assert!(with("wal_mode", text("none")).contains("neither"));
         assert!(with("data_dir", text("~/pico")).contains("home folder in full"));
         assert!(with("log", text("~/pico.log")).contains("home folder in full"));
         assert!(with("cluster_secret", text("")).contains("empty"));
         assert!(refused(&[("name", text("a b"))]).contains("name is 1 to 63"));
+    }
+
+    fn from_yaml(lines: &str) -> Result<Config> {
+        Config::read(&yaml::parse(&format!("name: 1\n{lines}"), None)?.pack(&|_| true), 2)
+    }
+
+    #[test]
+    fn values_may_be_written_as_people_write_them() {
+        for (size, mib) in
+            [("1G", 1024), ("512M", 512), ("1.5 GB", 1536), ("2GiB", 2048), ("64Mi", 64), ("67108864", 64)]
+        {
+            assert_eq!(from_yaml(&format!("memtx_memory: {size}")).unwrap().memtx_memory_bytes, mib << 20, "{size}");
+        }
+        for (name, level) in [("info", 5), ("WARNING", 4), ("debug", 7), ("6", 6)] {
+            assert_eq!(from_yaml(&format!("log_level: {name}")).unwrap().log_level, level);
+        }
+        let config = from_yaml("peers: db1:3301\nfailure_domain: {rack: 03}\nadmin_password: 007\njoin_timeout: 0.5");
+        let config = config.unwrap();
+        assert_eq!(config.peers, ["db1:3301".parse::<Address>().unwrap()]);
+        assert_eq!((config.failure_domain["rack"].as_str(), config.admin_password.as_deref()), ("03", Some("007")));
+        assert_eq!(config.join_timeout_s, 0.5);
+        for (lines, words) in [
+            ("memtx_memory: 1 gallon", "is an integer"),
+            ("log_level: loud", "'info'"),
+            ("peers:", "not an address"),
+            ("labels: {kind: [a]}", "\"kind\""),
+        ] {
+            let message = from_yaml(lines).unwrap_err().to_string();
+            assert!(message.contains(words), "{message}");
+        }
     }
 
     #[test]

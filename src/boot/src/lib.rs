@@ -9,6 +9,7 @@ pub mod discovery;
 pub mod followed;
 pub mod identity;
 pub mod log_file;
+pub mod yaml;
 
 pub use address::Address;
 pub use config::Config;

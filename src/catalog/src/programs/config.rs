@@ -57,6 +57,10 @@ impl Field {
         Ok(field)
     }
 
+    fn type_name(&self) -> &'static str {
+        KINDS.iter().find(|(_, kind)| *kind == self.kind).map_or("", |(name, _)| name)
+    }
+
     fn check(&self, name: &str, value: &[u8]) -> Result<()> {
         tasks::payload::check(name, value)?;
         let mut reader = Reader::new(value);
@@ -68,11 +72,10 @@ impl Field {
             Kind::Array => items(value).is_ok(),
             Kind::Map => entries(value).is_ok(),
         };
-        let kind = KINDS.iter().find(|(_, kind)| *kind == self.kind).map_or("", |(name, _)| name);
-        let error = Error::new(Code::Config, format!("\"{name}\" has to be of the type {kind}"));
+        let error = Error::new(Code::Config, format!("\"{name}\" has to be of the type {}", self.type_name()));
         match self.kind {
             _ if fits => Ok(()),
-            Kind::String => Err(error.with_hint(format!("put it in quotes; in a shell: {name}='\"VALUE\"'"))),
+            Kind::String => Err(error.with_hint("put it in quotes")),
             _ => Err(error),
         }
     }
@@ -126,6 +129,11 @@ impl Config {
 
     fn values(&self) -> impl Iterator<Item = (&str, &Field, &[u8])> {
         self.schema.iter().filter_map(|(name, field)| Some((name.as_str(), field, self.value(name, field)?)))
+    }
+
+    /// The type of each entry, as `role.yaml` names it.
+    pub fn types(&self) -> BTreeMap<&str, &'static str> {
+        self.schema.iter().map(|(name, field)| (name.as_str(), field.type_name())).collect()
     }
 
     /// The MessagePack map that the role gets.

@@ -3,8 +3,9 @@
 //! - Every entry that a step proposes carries the script's ticket, and leaves a receipt here as it is applied.
 //! - A new leader first takes a new ticket, which voids what the old one has under way, and then reads the receipt.
 
+use super::history::check_order;
 use super::{Archive, Programs, Release, Role, Stage, Trouble};
-use crate::op::Op;
+use crate::op::{FORMAT_7, Op};
 use crate::schema::SchemaId;
 use crate::state::State;
 use model::{Alteration, Code, Error, InstanceName, Result, SchemaChange, TableId};
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
     pub name: String,
-    /// A hash of its statements up.
+    /// A hash of its statements up. Those that first ran in format 7 or later are hashed without comments and layout.
     pub digest: u64,
     pub has_down: bool,
     /// Whether its way down has failed in the middle.
@@ -83,25 +84,28 @@ impl Script {
         let differs = |file: &&Migration| known(file).is_some_and(|known| known.digest != file.digest);
         if let Some(file) = release.migrations.iter().find(differs) {
             let error = Error::new(Code::AlreadyExists, format!("{} has run with other statements", file.name));
-            return Err(error.with_hint("leave it as it was, and put the change into a new file"));
+            return Err(error.with_hint(
+                "leave it as it was and put the change into a new file, or undo it with `rollback --down`",
+            ));
         }
         if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
             let error = Error::new(Code::AlreadyExists, format!("{} was undone only in part", file.name));
-            return Err(error.with_hint("replace it with a file of another name that fits what is there"));
+            return Err(error.with_hint("replace it with a file of a higher number that fits what is there"));
+        }
+        if state.format >= FORMAT_7 {
+            check_order(state.programs.applied(&release.manifest.name), &release.migrations)?;
         }
         let files = release.migrations.iter().filter(|file| known(file).is_none());
         Ok(Script::new(state, release.archive, false, files.cloned().collect()))
     }
 
-    /// The migrations that one version has beyond another, backwards. Errors: `Unsupported` for one without a way down.
-    pub(super) fn down(state: &State, from: &Release, to: &Release) -> Result<Option<Script>> {
-        let is_beyond = |file: &&Migration| to.migrations.iter().all(|kept| kept.name != file.name);
-        let files: Vec<Migration> = from.migrations.iter().rev().filter(is_beyond).cloned().collect();
+    /// Undoes these files of a version, in this order. Errors: `Unsupported` for one without a way down.
+    pub(super) fn down(state: &State, from: &Release, files: Vec<&Migration>) -> Result<Option<Script>> {
         if let Some(file) = files.iter().find(|file| !file.has_down) {
             let error = Error::new(Code::Unsupported, format!("{} has no part `-- down`", file.name));
             return Err(error.with_hint("roll back without down"));
         }
-        Ok(Script::new(state, from.archive, true, files))
+        Ok(Script::new(state, from.archive, true, files.into_iter().cloned().collect()))
     }
 
     /// Turns round after a failure. Returns the file at which it will have to stop.

@@ -3,6 +3,7 @@
 //! "Role" is an application's program here; those of `access` are privilege roles.
 
 pub mod config;
+pub mod history;
 mod manifest;
 pub mod migration;
 mod place;

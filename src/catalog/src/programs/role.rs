@@ -9,9 +9,11 @@
 //! ```
 
 use super::config::Config;
+use super::history::Abandoned;
 use super::migration::{Migration, Progress, Script};
 use super::{Archive, Copies, Manifest, Programs, Seat};
 use crate::apply::conflict;
+use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
 use crate::topology::Instance;
@@ -37,6 +39,10 @@ pub struct Release {
 impl Release {
     pub fn is_exclusive(&self) -> bool {
         self.manifest.place.copies == Copies::One
+    }
+
+    pub fn migration(&self, name: &str) -> Option<&Migration> {
+        self.migrations.iter().find(|file| file.name == name)
     }
 }
 
@@ -101,6 +107,9 @@ pub struct Role {
     pub exported: BTreeSet<String>,
     /// The last versions that were current, with the hashes of their files.
     versions: Vec<(String, u64)>,
+    /// From format 7 on: kept while a version that failed, or was rolled back, has left migrations applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) abandoned: Option<Abandoned>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -176,13 +185,19 @@ impl Role {
     }
 
     pub(super) fn archives(&self) -> impl Iterator<Item = Archive> {
-        let releases = self.live().chain(&self.previous).map(|release| release.archive);
+        let abandoned = self.abandoned.iter().map(|abandoned| &abandoned.release);
+        let releases = self.live().chain(&self.previous).chain(abandoned).map(|release| release.archive);
         releases.chain(self.script().map(|script| script.archive))
     }
 
     /// The migrations that are running.
     pub fn script(&self) -> Option<&Script> {
         if let Stage::Migrating(script) = &self.rollout.as_ref()?.stage { Some(script) } else { None }
+    }
+
+    /// Whether the migrations run down because one of them has failed, and not on request.
+    pub fn is_undoing_failure(&self) -> bool {
+        self.rollout.as_ref().zip(self.failure.as_ref()).is_some_and(|(rollout, failure)| failure.rollout == rollout.id)
     }
 
     /// The roll-out, while instances take their turns.
@@ -330,6 +345,9 @@ impl Programs {
                 self.pieces(release.archive)?;
                 role.exported.extend(release.manifest.functions.iter().chain(release.manifest.tasks.keys()).cloned());
                 let to = Shared::new(Release { number: version, ..Release::clone(release) });
+                if state.format >= FORMAT_7 {
+                    role.abandoned = Some(self.abandoned_if_it_fails(&role, &to));
+                }
                 role.roll_out(to, script.map_or(Stage::Switching, Stage::Migrating), *settle_ms, version);
             }
             RoleChange::Rollback { down: false, at, .. } if role.switching().is_some() => {
@@ -363,7 +381,10 @@ impl Programs {
         Ok(())
     }
 
-    pub(super) fn put_role(&mut self, role: Role) {
+    pub(super) fn put_role(&mut self, mut role: Role) {
+        if role.rollout.is_none() && self.extra_migrations(&role).is_empty() {
+            role.abandoned = None;
+        }
         if let Some(current) = &role.current {
             self.set_schedules_of(&role.name, &current.manifest.schedules);
         }
@@ -415,12 +436,28 @@ impl Programs {
 
     fn roll_back(&self, state: &State, role: &mut Role, down: bool, now_us: i64, version: u64) -> Result<()> {
         role.check_at_rest()?;
+        if let Some(Abandoned { release, .. }) = role.abandoned.as_ref().filter(|_| down)
+            && let Some(script) = Script::down(state, release, self.extra_migrations(role))?
+        {
+            let to = role.current.as_ref().unwrap_or(release).clone();
+            role.roll_out(to, Stage::Migrating(script), 0, version);
+            return Ok(());
+        }
         let (Some(current), Some(mut previous)) = (&role.current, role.previous.clone()) else {
             let error = Error::new(Code::NoSuchRole, format!("role \"{}\" has no previous version", role.name));
             return Err(error.with_hint("deploy the version that you want"));
         };
         self.check_needs(&previous.manifest)?;
-        let afterwards = if down { Script::down(state, current, &previous)? } else { None };
+        let beyond = current.migrations.iter().rev().filter(|file| previous.migration(&file.name).is_none());
+        let beyond: Vec<&Migration> = beyond.collect();
+        if state.format >= FORMAT_7 {
+            if down {
+                self.check_down_order(role)?;
+            }
+            let abandoned = role.abandoned.get_or_insert_with(|| Abandoned::new(current));
+            abandoned.files.extend(beyond.iter().map(|file| file.name.clone()));
+        }
+        let afterwards = if down { Script::down(state, current, beyond)? } else { None };
         // A schedule that comes back has no cursor any more, and must not fire its old periods again.
         previous.make_mut().manifest.schedules.values_mut().for_each(|schedule| schedule.since_us = now_us);
         role.roll_out(previous, Stage::Switching, 0, version).afterwards = afterwards;

@@ -141,7 +141,7 @@ fn only_the_files_of_the_last_two_versions_are_kept() {
 #[test]
 fn a_leader_that_takes_a_migration_over_finds_the_receipt_and_voids_the_old_ticket() {
     let mut cluster = Cluster::new();
-    cluster.deploy(1, &[("a", true)]).unwrap();
+    cluster.deploy(1, &[("1", true)]).unwrap();
     let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().script().unwrap().ticket };
     let change = SchemaChange::CreateTable { table: table("t", false) };
     let step = Entry::guarded(Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }, guard);
@@ -156,11 +156,86 @@ fn a_leader_that_takes_a_migration_over_finds_the_receipt_and_voids_the_old_tick
 #[test]
 fn a_failed_migration_is_undone_as_far_as_there_is_a_way_down() {
     let mut cluster = Cluster::new();
-    cluster.deploy(1, &[("a", true), ("b", false), ("c", true), ("d", true)]).unwrap();
+    cluster.deploy(1, &[("1", true), ("2", false), ("3", true), ("4", true)]).unwrap();
     (0..3).for_each(|_| cluster.migrate(Progress::FileDone));
     cluster.migrate(Progress::Failed { instance: "i1".into(), error: "no".into() });
-    assert!(cluster.role().script().unwrap().files.iter().map(|file| &file.name).eq(["c"]));
+    assert!(cluster.role().script().unwrap().files.iter().map(|file| &file.name).eq(["3"]));
     cluster.migrate(Progress::FileDone);
-    assert!(cluster.0.programs.migrated["r"].iter().map(|file| &file.name).eq(["a", "b"]));
+    assert!(cluster.0.programs.migrated["r"].iter().map(|file| &file.name).eq(["1", "2"]));
     assert_eq!(cluster.role().condition(&cluster.0), "failed");
+}
+
+impl Cluster {
+    /// Deploys a version with the files 1 to `last`, and runs those that are new.
+    fn migrate_to(&mut self, last: u64) {
+        let names: Vec<String> = (1..=last).map(|number| number.to_string()).collect();
+        self.deploy(last, &names.iter().map(|name| (name.as_str(), true)).collect::<Vec<_>>()).unwrap();
+        self.run_script();
+    }
+
+    /// Returns the files that ran.
+    fn run_script(&mut self) -> Vec<String> {
+        let files = self.role().script().map_or(Vec::new(), |script| script.files.clone());
+        files.into_iter().map(|file| file.name).inspect(|_| self.migrate(Progress::FileDone)).collect()
+    }
+
+    fn switch_all(&mut self) {
+        while self.switch().is_some() {}
+    }
+
+    fn roll_back(&mut self, down: bool) -> Result<u64, Code> {
+        self.change(RoleChange::Rollback { down, at: "i1".into(), now_us: 0 })
+    }
+
+    /// Version 2 runs, and version 3 was taken back after its migration.
+    fn after_failed_upgrade() -> Cluster {
+        let mut cluster = Cluster::new();
+        cluster.0.format = crate::op::FORMAT_7;
+        for version in 1..=2 {
+            cluster.migrate_to(version);
+            cluster.switch_all();
+        }
+        cluster.migrate_to(3);
+        cluster.roll_back(false).unwrap();
+        cluster
+    }
+}
+
+#[test]
+fn down_first_undoes_what_a_failed_version_left() {
+    let mut cluster = Cluster::after_failed_upgrade();
+    cluster.roll_back(true).unwrap();
+    assert_eq!((cluster.run_script(), cluster.version()), (vec!["3".to_owned()], "2"));
+    assert!(cluster.0.programs.archives.keys().eq(&[1, 2]));
+    cluster.roll_back(true).unwrap();
+    cluster.switch_all();
+    assert_eq!((cluster.run_script(), cluster.version()), (vec!["2".to_owned()], "1"));
+}
+
+#[test]
+fn down_may_follow_a_plain_rollback() {
+    let mut cluster = Cluster::after_failed_upgrade();
+    cluster.roll_back(false).unwrap();
+    cluster.switch_all();
+    cluster.roll_back(true).unwrap();
+    assert_eq!(cluster.run_script(), ["3", "2"]);
+    assert_eq!(cluster.roll_back(true), Err(Code::NoSuchRole));
+}
+
+#[test]
+fn no_file_is_undone_below_a_later_one() {
+    let mut cluster = Cluster::after_failed_upgrade();
+    cluster.deploy(4, &[("1", true), ("2", true)]).unwrap();
+    cluster.roll_back(false).unwrap();
+    assert_eq!(cluster.roll_back(true), Err(Code::InUse));
+}
+
+#[test]
+fn files_from_before_a_drop_do_not_count_as_left_by_a_failed_version() {
+    let mut cluster = Cluster::after_failed_upgrade();
+    cluster.change(RoleChange::Drop { forgets_migrations: false }).unwrap();
+    cluster.migrate_to(4);
+    cluster.roll_back(false).unwrap();
+    cluster.roll_back(true).unwrap();
+    assert_eq!(cluster.run_script(), ["4"]);
 }

@@ -7,6 +7,7 @@ use crate::host::{Call, Deadline, clock};
 use crate::node::{self, Node, propose};
 use crate::query;
 use crate::router;
+use catalog::op::FORMAT_7;
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, ProgramChange, Release, RoleChange};
 use catalog::{Entry, Op};
@@ -45,7 +46,8 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let settle_ms = options.duration_ms("settle", 0.0..=3_600.0)?.unwrap_or(current.map_or(0, |_| SETTLE_MS_DEFAULT));
     let earlier = current.map(|current| &current.manifest.config);
     manifest.config = manifest.config.with(earlier, options.raw("config").unwrap_or(EMPTY_MAP))?;
-    let mut release = Release { number: 0, manifest, archive, migrations: package.migrations()? };
+    let migrations = super::migration_files::list(&package, &state, &name)?;
+    let mut release = Release { number: 0, manifest, archive, migrations };
     state.programs.check_deploy(&state, &release)?;
     let is_there =
         current.is_some_and(|now| now.archive == archive && now.manifest.version == release.manifest.version);
@@ -104,16 +106,18 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let name = args.text("the name of a role")?;
     let (options, deadline) = read_options(node, args, &["down"])?;
-    let change = RoleChange::Rollback {
-        down: options.flag("down")?.unwrap_or(false),
-        at: node.me.name.clone(),
-        now_us: clock::wall_us(),
-    };
+    let (down, state) = (options.flag("down")?.unwrap_or(false), node.state());
+    if down && state.format < FORMAT_7 {
+        // From format 7 on the catalog checks this.
+        state.programs.check_down_order(state.programs.role(name)?)?;
+    }
+    let change = RoleChange::Rollback { down, at: node.me.name.clone(), now_us: clock::wall_us() };
     roll_out(node, name, change, deadline)?;
     call.reply(&status::of(&node.state(), name)?)
 }
 
-/// `configure(name, changes[, {timeout=}])`: returns the role's status.
+/// `configure(name, changes[, {timeout=}])`: returns the role's status. A configuration with which the role fails is
+/// taken back.
 pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let (node, bytes) = (node::get()?, call.copy());
     let mut args = Args::new(call.name(), &bytes)?;
@@ -127,21 +131,26 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
         Some(loaded) => validate(&loaded, &config)?,
         None => _ = inspect(&release, &Package::stored(&state.programs, release.archive)?)?,
     }
-    super::change(
-        ProgramChange::Role { name: name.into(), change: RoleChange::Configure { before, config } },
-        deadline,
-    )?;
-    // For what the others have reported meanwhile.
-    node.catch_up(deadline)?;
-    let state = node.state();
-    if let Some((instance, trouble)) = state.programs.role(name)?.present_troubles(&state).next() {
-        let message =
-            format!("{name} has the configuration, and fails on {instance} in {}: {}", trouble.step, trouble.error);
-        return Err(
-            Error::new(Code::RoleFailed, message).with_hint("configure it again; `validate` can refuse such values")
-        );
-    }
-    call.reply(&status::of(&state, name)?)
+    let configure = |from: &Config, to: &Config| {
+        let change = RoleChange::Configure { before: from.clone(), config: to.clone() };
+        super::change(ProgramChange::Role { name: name.into(), change }, deadline)?;
+        // For what the others have reported meanwhile.
+        node.catch_up(deadline)
+    };
+    configure(&before, &config)?;
+    let (failed_before, state) = (&state.programs.role(name)?.troubles, node.state());
+    // An instance that was healthy before is named first: only then is the old configuration the better one.
+    let failures = state.programs.role(name)?.present_troubles(&state);
+    let Some((instance, failure)) = failures.min_by_key(|(instance, _)| failed_before.contains_key(*instance)) else {
+        return call.reply(&status::of(&state, name)?);
+    };
+    let hint = match (!failed_before.contains_key(instance)).then(|| configure(&config, &before)) {
+        Some(Ok(())) => "the previous configuration is restored".to_owned(),
+        Some(Err(error)) => format!("restoring the previous configuration failed: {}", error.message),
+        None => "it failed there before too, so the new configuration stays".to_owned(),
+    };
+    let message = format!("with this configuration {name} fails on {instance} in {}: {}", failure.step, failure.error);
+    Err(Error::new(Code::RoleFailed, message).with_hint(hint))
 }
 
 /// `drop(name[, {force=, forget_migrations=, timeout=}])`

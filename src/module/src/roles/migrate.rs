@@ -1,7 +1,9 @@
 //! On the Raft leader: runs the migrations of roll-outs. `catalog::programs::migration` says why each step runs once.
 
 use super::loaded::trouble;
-use super::package::{self, Effect, Package};
+use super::package::Package;
+use super::steps::{self, Effect, Step};
+use super::undo::Created;
 use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
@@ -10,26 +12,35 @@ use catalog::programs::migration::{Progress, Receipt, Script};
 use catalog::programs::{ProgramChange, RoleChange};
 use catalog::{Guard, Op};
 use model::{Code, Error, Result};
+use std::collections::BTreeMap;
 use wire::message::encode;
 use xxhash_rust::xxh3::xxh3_64;
 
 const RETRY_S: f64 = 0.2;
 /// How often one leader tries a step whose outcome is unknown, or that the state of the cluster has failed.
 const ATTEMPTS_MAX: usize = 5;
+/// An empty way down undoes nothing, and the next deploy would run the file a second time.
+const EMPTY: &str = "has no statements";
 
 pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_migrate", move || {
+        let mut created = BTreeMap::<String, Created>::new();
         while !fiber::is_cancelled() {
             let state = node.state();
+            created.retain(|name, _| state.programs.roles.get(name).is_some_and(|role| role.script().is_some()));
             // Tables that change their tier would refuse its steps.
             let may_run = state.placement.relocation.is_none();
             match state.programs.roles.values().find(|role| may_run && role.script().is_some()) {
                 None => _ = node.catalog.changed.wait(Deadline::NEVER),
                 Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
-                Some(role) => Runner::take_over(node, &role.name).and_then(Runner::run_file).unwrap_or_else(|error| {
-                    log::warn!("role {}: its migration is interrupted: {error}", role.name);
-                    fiber::sleep(RETRY_S);
-                }),
+                Some(role) => {
+                    let created = created.entry(role.name.clone()).or_default();
+                    if let Err(error) = Runner::take_over(node, &role.name).and_then(|runner| runner.run_file(created))
+                    {
+                        log::warn!("role {}: its migration is interrupted: {error}", role.name);
+                        fiber::sleep(RETRY_S);
+                    }
+                }
             }
         }
     })
@@ -65,41 +76,76 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    fn run_file(mut self) -> Result<()> {
+    fn run_file(mut self, created: &mut Created) -> Result<()> {
         let file = self.script.files.get(self.script.file).ok_or_else(overtaken)?.name.clone();
-        let (up, down) = Package::stored(&self.node.state().programs, self.script.archive)?.statements(&file)?;
+        let state = self.node.state();
+        created.continue_in(self.rollout, self.node.raft.status().term);
+        let text = Package::stored(&state.programs, self.script.archive)?.migration(&file)?;
+        let (up, down) = (text.up, text.down.unwrap_or_default());
         let steps = match self.script {
-            Script { failed_step: Some(failed), .. } => {
-                undoing(&package::steps(up, true)?, failed, down.unwrap_or_default())?
-            }
-            Script { is_down: true, .. } => package::steps(down.unwrap_or_default(), true)?,
-            _ => package::steps(up, true)?,
+            Script { failed_step: Some(failed), .. } => undoing(&steps::of(up, true)?, failed, down.clone())?,
+            Script { is_down: true, .. } => steps::of(down.clone(), true)?,
+            _ => steps::of(up, true)?,
         };
-        let mut attempts = 1;
-        while let Some((_, text)) = steps.get(self.script.step) {
-            failpoint::reach("migration.step_begins");
-            let ran = self.run_step(&file, text);
-            failpoint::reach("migration.step_done");
+        // A file that ran to its end is undone as a whole or not at all.
+        if let Script { is_down: true, failed_step: None, step: 0, receipt: None, .. } = self.script
+            && state.programs.role(self.role)?.is_undoing_failure()
+            && let Some(reason) =
+                created.objection(&self.node.state(), &steps).or(steps.is_empty().then(|| EMPTY.into()))
+        {
+            return self.fail(format!("it is not run, as it {reason}; the file stays applied"));
+        }
+        while let Some(step) = steps.get(self.script.step) {
+            let is_half_file = self.script.failed_step.is_some();
+            let before = self.node.state();
+            let is_skipped = is_half_file && created.objection(&before, std::slice::from_ref(step)).is_some();
+            let ran = if is_skipped { Ok(()) } else { self.run_until_known(&file, &step.text)? };
+            if !self.script.is_down {
+                created.note(step, &before, &self.node.state(), ran.is_ok());
+            }
             match ran {
-                Err(error) if may_pass(error.code) && attempts < ATTEMPTS_MAX => {
-                    attempts += 1;
-                    self.go_on(Progress::Resumed)?;
+                Err(error) if !(is_half_file && finds_nothing(error.code)) => {
+                    let remains = self.remains(&steps, down, created)?;
+                    return self.fail(trouble(&file, &error).error + &remains);
                 }
-                Err(error) if !(self.script.failed_step.is_some() && finds_nothing(error.code)) => {
-                    let (instance, mut error) = (self.node.me.name.clone(), trouble(&file, &error).error);
-                    let at = self.script.step;
-                    if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
-                        error += "; rows that this file has changed may stay so: look at them before it runs again";
-                    }
-                    return self.note(Progress::Failed { instance, error }).map(drop);
-                }
-                _ => {
-                    attempts = 1;
-                    self.go_on(Progress::Stepped)?;
-                }
+                _ => self.go_on(Progress::Stepped)?,
             }
         }
         self.note(Progress::FileDone).map(drop)
+    }
+
+    fn fail(&self, error: String) -> Result<()> {
+        self.note(Progress::Failed { instance: self.node.me.name.clone(), error }).map(drop)
+    }
+
+    /// For the message of a step that has failed: the parts of its file that will not be undone.
+    fn remains(&self, steps: &[Step], down: Vec<String>, created: &Created) -> Result<String> {
+        let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
+        if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
+            text += "; rows that this file has changed may stay so: look at them before it runs again";
+        }
+        if !self.script.is_down
+            && at > 0
+            && let Some(reason) = undoing(steps, at, down)?.chunks(1).find_map(|step| created.objection(&state, step))
+        {
+            text += &format!("; a part of its way down is skipped, as it {reason}");
+        }
+        Ok(text)
+    }
+
+    /// The outcome of the present step. The outer error means that this runner can not go on.
+    fn run_until_known(&mut self, file: &str, text: &str) -> Result<Result<()>> {
+        let mut attempts = 1;
+        loop {
+            failpoint::reach("migration.step_begins");
+            let ran = self.run_step(file, text);
+            failpoint::reach("migration.step_done");
+            match ran {
+                Err(error) if may_pass(error.code) && attempts < ATTEMPTS_MAX => self.go_on(Progress::Resumed)?,
+                ran => return Ok(ran),
+            }
+            attempts += 1;
+        }
     }
 
     fn run_step(&self, file: &str, text: &str) -> Result<()> {
@@ -121,16 +167,16 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn has(steps: &[(Effect, String)], effect: Effect) -> bool {
-    steps.iter().any(|(its, _)| *its == effect)
+fn has(steps: &[Step], effect: Effect) -> bool {
+    steps.iter().any(|step| step.effect == effect)
 }
 
 /// The way down of a file that failed at a step. One by one, as each may find nothing to undo. Which statement answers
 /// which is not known, so those on rows, and those on rights, run only if all of their kind ran up.
-fn undoing(up: &[(Effect, String)], failed: usize, down: Vec<String>) -> Result<Vec<(Effect, String)>> {
+fn undoing(up: &[Step], failed: usize, down: Vec<String>) -> Result<Vec<Step>> {
     let (done, left) = up.split_at(failed.min(up.len()));
-    let mut down = package::steps(down, false)?;
-    down.retain(|(effect, _)| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));
+    let mut down = steps::of(down, false)?;
+    down.retain(|Step { effect, .. }| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));
     Ok(down)
 }
 

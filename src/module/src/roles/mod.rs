@@ -3,7 +3,8 @@
 //! | | |
 //! |---|---|
 //! | `admin`, `package`, `status` | what operators ask for, and the files that they bring |
-//! | `migrate` | on the Raft leader: the migrations of a roll-out |
+//! | `migration_files`, `steps` | which migrations a version brings, and what their statements do |
+//! | `migrate`, `undo` | on the Raft leader: the migrations of a roll-out, and how far a failed one is undone |
 //! | `agent`, `seat` | one fiber for each role brings this instance in line with the catalog |
 //! | `loaded`, `call`, `memory` | a version in Lua, the way to its functions, and the memory of all of them |
 
@@ -14,9 +15,12 @@ pub mod labels;
 pub mod loaded;
 pub mod memory;
 mod migrate;
+mod migration_files;
 mod package;
 mod seat;
 pub mod status;
+mod steps;
+mod undo;
 
 use crate::access::logins;
 use crate::host::{Call, Deadline, Event, fiber, supervisor};

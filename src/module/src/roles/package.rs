@@ -1,17 +1,13 @@
 //! The files of a role: as they are given, as the catalog keeps them, and what is read from them.
 
-use crate::bridge;
 use crate::host::script::{Arg, COMMON, Script};
-use crate::host::{Deadline, clock, supervisor};
-use crate::node::TIMEOUT_DEFAULT;
-use catalog::programs::migration::Migration;
+use crate::host::{clock, supervisor};
+use boot::yaml;
 use catalog::programs::{Archive, FILES_BYTES_MAX, Manifest, Programs};
 use model::msgpack::{Reader, write_bin, write_map_len, write_str};
 use model::options::entries;
-use model::table::TASKS;
 use model::{Code, Error, Result};
-use sql::front::statement::SchemaAction;
-use sql::front::{Statement, parse};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::ffi::CStr;
 use wire::message::decode;
@@ -43,7 +39,7 @@ impl Package {
             let (count, mib) = (files.len(), FILES_BYTES_MAX >> 20);
             let message =
                 format!("{count} files of {bytes} bytes: a role has at most {FILES_MAX} of {mib} MiB together");
-            return Err(Error::new(Code::LimitExceeded, message));
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("list what it does not need in .roleignore"));
         }
         let mut packed = Vec::with_capacity(bytes + files.len() * 10 + 5);
         write_map_len(&mut packed, files.len());
@@ -82,91 +78,52 @@ impl Package {
         if text.len() > MANIFEST_BYTES_MAX {
             return Err(Error::new(Code::Config, format!("role.yaml has more than {} KiB", MANIFEST_BYTES_MAX >> 10)));
         }
-        Manifest::read(&read(c"manifest", text).map_err(|error| error.about("role.yaml"))?, clock::wall_us())
+        let yaml = read_manifest(text).map_err(|error| error.about("role.yaml"))?;
+        Manifest::read(&yaml, clock::wall_us())
     }
 
-    /// The migrations in their order, each of them checked. Errors: `Config`, `Syntax`, `Unsupported`.
-    pub fn migrations(&self) -> Result<Vec<Migration>> {
-        let is_up = |path: &&str| {
-            let path = path.to_ascii_lowercase();
-            path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
-        };
-        let mut names: Vec<&str> = entries(&self.0)?.into_iter().map(|(path, _)| path).filter(is_up).collect();
-        names.sort_by_key(|name| numbers_in(name));
-        let migration = |name: &str| {
-            if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| name.to_ascii_lowercase().ends_with(end)) {
-                let error =
-                    Error::new(Code::Config, "its name looks like that of a way down, and it would run on the way up");
-                return Err(error.with_hint("name a way down NAME.down.sql, and any other file otherwise"));
-            }
-            let (up, down) = self.statements(name)?;
-            let (digest, has_down) = (xxh3_64(up.join(";").as_bytes()), down.is_some());
-            steps(up, true)?;
-            steps(down.unwrap_or_default(), true)?;
-            Ok(Migration { name: name.to_owned(), digest, has_down, is_half_undone: false })
-        };
-        names.into_iter().map(|name| migration(name).map_err(|error: Error| error.about(name))).collect()
+    pub fn paths(&self) -> Result<Vec<&str>> {
+        Ok(entries(&self.0)?.into_iter().map(|(path, _)| path).collect())
     }
 
-    /// The statements of a migration up, and down: behind its line `-- down`, or in `NAME.down.sql`.
-    pub fn statements(&self, name: &str) -> Result<(Vec<String>, Option<Vec<String>>)> {
-        let split = |text| decode::<(Vec<String>, Option<Vec<String>>)>(&read(c"migration", text)?);
-        let (up, down) = split(self.file(name)?)?;
+    /// A migration, whose way down stands behind its line `-- down`, or in `NAME.down.sql`. Errors: `Config`.
+    pub fn migration(&self, name: &str) -> Result<MigrationText> {
+        let mut text: MigrationText = decode(&read(c"migration", self.file(name)?)?)?;
         let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem).trim_end_matches(".up");
-        let apart = self.file(&format!("{stem}.down.sql")).ok().map(split).transpose()?;
-        Ok((up, down.or(apart.map(|(up, down)| [up, down.unwrap_or_default()].concat()))))
+        if let (None, Ok(apart)) = (&text.down, self.file(&format!("{stem}.down.sql"))) {
+            text.down = Some(decode(&read(c"statements", apart)?)?);
+        }
+        Ok(text)
+    }
+
+    /// The statements that builds before format 7 run up from a migration; None if they refuse it.
+    pub fn earlier_up(&self, name: &str) -> Result<Option<Vec<String>>> {
+        decode(&read(c"earlier_up", self.file(name)?)?)
     }
 }
 
-/// So that `2_b.sql` runs before `10_a.sql`.
-fn numbers_in(name: &str) -> Vec<u128> {
-    name.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
+/// A migration file as `lua/picodata/migration.lua` reads it, which describes the fields.
+#[derive(Deserialize)]
+pub struct MigrationText {
+    pub up: Vec<String>,
+    pub down: Option<Vec<String>>,
+    pub normalized: String,
+    pub refusal: Option<String>,
+    pub has_inner_comment: bool,
+}
+
+/// The MessagePack of `role.yaml`. Where a string is expected, a value stays as it is written: 1.10 is not 1.1.
+fn read_manifest(bytes: &[u8]) -> Result<Vec<u8>> {
+    let root = yaml::parse(&decode::<String>(&read(c"text", bytes)?)?, None)?;
+    let type_of = |entry: &str| root.get("config")?.get(entry)?.get("type")?.text();
+    Ok(root.pack(&|path| match path {
+        ["name" | "version" | "description" | "needs"] | ["place", "tier" | "labels" | "failure_domain", ..] => true,
+        ["config", entry, "default"] => type_of(entry).is_none_or(|name| name == "string"),
+        _ => false,
+    }))
 }
 
 fn read(function: &CStr, text: &[u8]) -> Result<Vec<u8>> {
     let read = supervisor::run(None, || LUA.call(function, &[Arg::Bytes(text)]));
     read.map_err(|raised| Error { code: Code::Config, ..raised.error })
-}
-
-/// What a statement changes.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Effect {
-    Schema,
-    Rights,
-    Rows,
-    Nothing,
-}
-
-/// With `joins`, schema changes that follow one another are one step: they take effect together or not at all.
-///
-/// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
-pub fn steps(statements: Vec<String>, joins: bool) -> Result<Vec<(Effect, String)>> {
-    // The parser needs a thread's stack.
-    bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
-        let mut steps = Vec::<(Effect, String)>::new();
-        for (number, text) in (1..).zip(statements) {
-            let effect = effect_of(&text).map_err(|error| error.about(format_args!("statement {number}")))?;
-            match steps.last_mut() {
-                Some((Effect::Schema, last)) if joins && effect == Effect::Schema => *last += &format!("\n;\n{text}"),
-                _ => steps.push((effect, text)),
-            }
-        }
-        Ok(steps)
-    })
-}
-
-fn effect_of(text: &str) -> Result<Effect> {
-    let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
-    match parse(text)?.statement {
-        Statement::Schema(schema) if !schema.actions.iter().any(fills) => Ok(Effect::Schema),
-        Statement::Insert(insert) if insert.table.text != TASKS => Ok(Effect::Rows),
-        Statement::Update(_) | Statement::Delete(_) => Ok(Effect::Rows),
-        Statement::Access(_) => Ok(Effect::Rights),
-        Statement::Query(_) => Ok(Effect::Nothing),
-        _ => Err(Error::new(
-            Code::Unsupported,
-            "a migration takes no CALL, DO, CREATE TABLE AS, transactions, tasks or changes of tiers",
-        )
-        .with_hint("write changes of the schema, of rights and of rows as plain statements")),
-    }
 }

@@ -41,6 +41,7 @@ pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
     let config = config.map(|text| text.parse::<Value>()).transpose().map_err(|e| Error::internal(e.to_string()))?;
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let migrated = state.programs.migrated.get(name).into_iter().flatten();
+    let extra: Vec<&String> = state.programs.extra_migrations(role).into_iter().map(|file| &file.name).collect();
     encode(&without_nulls(json!({
         "name": name,
         "state": role.condition(state),
@@ -48,9 +49,11 @@ pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
         "next_version": version(role.rollout.as_ref().map(|rollout| &rollout.to)),
         "previous_version": version(role.previous.as_ref()),
         "config": config,
+        "config_types": manifest.filter(|_| may_see).map(|manifest| manifest.config.types()),
         "functions": manifest.map(|manifest| &manifest.functions),
         "tasks": manifest.map(|manifest| manifest.tasks.keys().collect::<Vec<_>>()),
         "migrations": migrated.map(|migration| &migration.name).collect::<Vec<_>>(),
+        "extra_migrations": (!extra.is_empty()).then_some(extra),
         "migrating": role.script().and_then(|script| script.files.get(script.file)).map(|file| &file.name),
         "failure": role.failure.as_ref().map(|failure| without_nulls(json!({
             "version": failure.version,

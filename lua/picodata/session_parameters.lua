@@ -1,0 +1,81 @@
+-- The SET statements of scripts that were written for PostgreSQL, such as the output of pg_dump.
+--
+-- The server has no session parameters. So a SET is accepted only if picodata behaves that way in any case, or if no
+-- result depends on it. `statement_timeout` is left to the caller. Every other SET is refused.
+
+local script = require('picodata.script')
+
+local session_parameters = {}
+
+--- No SET of a known parameter is longer, and a long statement is not worth normalizing.
+local STATEMENT_BYTES_MAX = 1000
+local ANY = {}
+local OFF, ON = {'off', 'false', 'no', '0'}, {'on', 'true', 'yes', '1'}
+
+-- The values that are accepted for each parameter, besides DEFAULT.
+local ACCEPTED = {
+    client_encoding = {'utf8', 'utf-8', 'unicode'},
+    standard_conforming_strings = ON,
+    -- pg_dump empties the path and qualifies every name, which resolves alike here.
+    search_path = {'public', '', 'public,pg_catalog', 'pg_catalog,public', '$user,public'},
+    timezone = {'utc', 'etc/utc', 'gmt'},
+    datestyle = {'iso', 'iso,mdy'},
+    default_tablespace = {''},
+    default_table_access_method = {'heap'},
+    default_with_oids = OFF,
+    -- These set no limit; picodata's own limits are reported as errors.
+    lock_timeout = {'0'},
+    transaction_timeout = {'0'},
+    -- No result depends on these: there are no open transactions, notices, XML values or row policies.
+    idle_in_transaction_session_timeout = ANY,
+    client_min_messages = ANY,
+    escape_string_warning = ANY,
+    application_name = ANY,
+    xmloption = ANY,
+    row_security = ANY,
+    -- Bodies are always checked, which can only refuse one.
+    check_function_bodies = ANY,
+}
+
+local SECONDS_IN = {[''] = 0.001, ms = 0.001, s = 1, min = 60, h = 3600, d = 86400}
+
+local function refuse(message, ...)
+    error(message:format(...), 0)
+end
+
+-- The name and the value that a statement sets, in lower case and without quotes.
+local function assignment(text)
+    local name, value = text:gsub('pg_catalog%.', ''):match("^select set_config ?%( ?'([%w_.]+)' ?,(.*), ?false ?%)$")
+    local rest = text:match('^set session (.*)$') or text:match('^set (.*)$')
+    if rest then
+        rest = rest:gsub('^time zone ', 'timezone = '):gsub('^names ', 'client_encoding = ')
+        name, value = rest:gsub('^([%w_.]+) to ', '%1 = '):match('^([%w_.]+) ?=(.*)$')
+    end
+    return name, value and (value:gsub('[ \'"]', ''))
+end
+
+local function timeout(value)
+    local number, unit = (value == 'default' and '0' or value):match('^(%d+)(%a*)$')
+    if not SECONDS_IN[unit] then refuse("SET statement_timeout takes milliseconds, or a time such as '30s'") end
+    return {name = 'statement_timeout', seconds = tonumber(number) > 0 and number * SECONDS_IN[unit] or nil}
+end
+
+--- `{name=}` for a SET that is accepted, with `seconds` for a `statement_timeout` other than 0; nil for any other
+-- statement. Raises for a SET that picodata can not obey.
+function session_parameters.read(statement)
+    if #statement > STATEMENT_BYTES_MAX or not statement:find('^[Ss][Ee]') then return nil end
+    local name, value = assignment(script.normalize(statement):lower())
+    if not name then return nil end
+    if name == 'statement_timeout' then return timeout(value) end
+    local accepted = ACCEPTED[name]
+    if not accepted then
+        refuse('SET %s is not supported; remove it, or change a setting of the cluster with `picodata set`', name)
+    end
+    if accepted == ANY or value == 'default' then return {name = name} end
+    for _, known in ipairs(accepted) do
+        if value == known then return {name = name} end
+    end
+    refuse("SET %s to '%s' is not supported: here it is always '%s'", name, value, accepted[1])
+end
+
+return session_parameters

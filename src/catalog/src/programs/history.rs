@@ -1,0 +1,182 @@
+//! The migrations that a role has applied, in the order in which they ran. New files extend this history at its end, and
+//! files are undone from its end.
+
+use super::migration::Migration;
+use super::{Programs, Release, Role};
+use crate::shared::Shared;
+use model::{Code, Error, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A version that does not run, or not yet, with the names of the files that were applied for it alone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Abandoned {
+    pub release: Shared<Release>,
+    pub files: BTreeSet<String>,
+}
+
+impl Abandoned {
+    pub fn new(release: &Shared<Release>) -> Abandoned {
+        Abandoned { release: release.clone(), files: BTreeSet::new() }
+    }
+}
+
+/// The number of a migration, which may have parts: `V1.2__add.sql` has 1 and 2. Those of its folders come first.
+/// None if it has no number, or lies in a folder without one.
+pub fn number_of(path: &str) -> Option<Vec<u128>> {
+    let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
+    let file = first_number(names.next_back()?);
+    let mut number = Vec::new();
+    for folder in names {
+        number.extend(Some(first_number(folder)).filter(|parts| !parts.is_empty())?);
+    }
+    number.extend(file);
+    (!number.is_empty()).then_some(number)
+}
+
+/// The first digits in a name, and the groups of digits that follow them directly: not the 2 of `001_2fa`.
+fn first_number(name: &str) -> Vec<u128> {
+    let rest = name.trim_start_matches(|c: char| !c.is_ascii_digit());
+    let (first, rest) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+    let more = rest.strip_prefix(['.', '_', '-']).into_iter().flat_map(|rest| rest.split(['.', '_', '-']));
+    [first].into_iter().chain(more).map_while(|digits| digits.parse().ok()).collect()
+}
+
+/// Checks that the files which have not run can follow those that have.
+///
+/// Errors: `AlreadyExists` for one that has run under another name, or whose number is taken; `Config`.
+pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
+    let (applied_names, names) = (names_of(applied), names_of(files));
+    let mut last = applied.iter().filter_map(|file| Some((number_of(&file.name)?, &file.name))).max();
+    let missing: Vec<&Migration> = applied.iter().filter(|old| !names.contains(old.name.as_str())).collect();
+    for Migration { name, digest, .. } in files.iter().filter(|file| !applied_names.contains(file.name.as_str())) {
+        let refused = |code, message: String, hint: &str| Err(Error::new(code, message).with_hint(hint));
+        if let Some(old) = missing.iter().find(|old| old.digest == *digest && !old.is_half_undone) {
+            let message = format!("{name} has run already as {}", old.name);
+            return refused(Code::AlreadyExists, message, "give the file its old name back");
+        }
+        let Some(number) = number_of(name) else {
+            let message = format!("{name} has no number, or lies in a folder without one");
+            return refused(Code::Config, message, "name it like 001_tables.sql, or move it out of migrations/");
+        };
+        match last {
+            Some((highest, other)) if number == highest => {
+                let message = format!("{name} has the same number as {other}");
+                return refused(Code::AlreadyExists, message, "remove it if it is a copy, or give it a higher number");
+            }
+            Some((highest, other)) if number < highest => {
+                let message = format!("{name} has not run, and has a lower number than {other}, which has");
+                return refused(Code::Config, message, "remove it if it is a copy, or give it a higher number");
+            }
+            _ => last = Some((number, name)),
+        }
+    }
+    Ok(())
+}
+
+fn names_of(files: &[Migration]) -> BTreeSet<&str> {
+    files.iter().map(|file| file.name.as_str()).collect()
+}
+
+impl Programs {
+    /// The migrations of a role that have run.
+    pub fn applied(&self, role: &str) -> &[Migration] {
+        self.migrated.get(role).map_or(&[], Vec::as_slice)
+    }
+
+    /// The migrations that an abandoned version has left beyond the current one, the last first. None during a roll-out.
+    pub fn extra_migrations<'r>(&self, role: &'r Role) -> Vec<&'r Migration> {
+        let Some(abandoned) = role.abandoned.as_ref().filter(|_| role.rollout.is_none()) else { return Vec::new() };
+        let is_extra = |file: &&Migration| {
+            let is_needed = role.current.as_ref().is_some_and(|current| current.migration(&file.name).is_some());
+            abandoned.files.contains(&file.name) && !is_needed && !file.is_half_undone
+        };
+        let last = self.applied(&role.name).iter().rev().take_while(is_extra);
+        last.map_while(|file| abandoned.release.migration(&file.name)).collect()
+    }
+
+    /// The files that a new version is about to apply, or takes over from a version that failed before it.
+    pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> Abandoned {
+        let applied = names_of(self.applied(&role.name));
+        let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));
+        let files = new.chain(self.extra_migrations(role)).map(|file| file.name.clone()).collect();
+        Abandoned { release: release.clone(), files }
+    }
+
+    /// Checks that nothing has run after the files that a return to the previous version undoes. Errors: `InUse`.
+    pub fn check_down_order(&self, role: &Role) -> Result<()> {
+        let (Some(current), Some(previous)) = (&role.current, &role.previous) else { return Ok(()) };
+        let is_undone =
+            |file: &&Migration| current.migration(&file.name).is_some() && previous.migration(&file.name).is_none();
+        let mut applied = self.applied(&role.name).iter();
+        match (applied.find(is_undone), applied.find(|file| !is_undone(file))) {
+            (Some(first), Some(later)) => {
+                let message = format!("{} can not be undone while the later {} is applied", first.name, later.name);
+                Err(Error::new(Code::InUse, message).with_hint("roll back without down, or write a new migration"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each file is its name and its hash.
+    fn check(applied: &[(&str, u64)], files: &[(&str, u64)]) -> String {
+        let list = |files: &[(&str, u64)]| -> Vec<Migration> {
+            let file = |&(name, digest): &(&str, u64)| Migration {
+                name: format!("migrations/{name}.sql"),
+                digest,
+                has_down: false,
+                is_half_undone: false,
+            };
+            files.iter().map(file).collect()
+        };
+        check_order(&list(applied), &list(files)).err().map_or(String::new(), |error| error.message)
+    }
+
+    #[test]
+    fn numbers_are_read_as_migration_tools_write_them() {
+        let cases: [(&str, &[u128]); 10] = [
+            ("001_tables.sql", &[1]),
+            ("002_2fa.sql", &[2]),
+            ("002_add_col_3.up.sql", &[2]),
+            ("002 copy 2.sql", &[2]),
+            ("V1.2__add_3.sql", &[1, 2]),
+            ("V3__4_tables.sql", &[3]),
+            ("2026-01-31-120000_add/up.sql", &[2026, 1, 31, 120_000]),
+            ("v2/001.sql", &[2, 1]),
+            ("old/001.sql", &[]),
+            ("tables.sql", &[]),
+        ];
+        for (name, number) in cases {
+            assert_eq!(number_of(&format!("migrations/{name}")).unwrap_or_default(), number, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_files_with_new_and_higher_numbers_run() {
+        let applied = [("1_a", 1), ("3_b", 3)];
+        assert_eq!(check(&applied, &[("1_a", 1), ("3_b", 3), ("4_a_again", 1), ("10_c", 10)]), "");
+        assert_eq!(check(&applied, &[("4_only", 4)]), "");
+        for (files, words) in [
+            (&[("1_a", 1), ("9_renamed", 3)][..], "has run already as migrations/3_b"),
+            (&[("3_renamed_and_changed", 9)], "same number"),
+            (&[("3_b", 3), ("3_b copy", 3)], "same number"),
+            (&[("4_one", 4), ("04_other", 5)], "same number"),
+            (&[("2_late", 2)], "lower number"),
+            (&[("seed", 2)], "no number"),
+            (&[("old/7", 2)], "no number"),
+        ] {
+            assert!(check(&applied, files).contains(words), "{files:?}");
+        }
+    }
+
+    #[test]
+    fn files_that_have_run_are_accepted_whatever_their_names() {
+        let applied = [("seed", 1), ("2_a", 2), ("2_a copy", 2), ("old/9", 3)];
+        assert_eq!(check(&applied, &[&applied[..], &[("3_new", 4)]].concat()), "");
+    }
+}

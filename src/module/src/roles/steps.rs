@@ -1,0 +1,187 @@
+//! The statements of a migration as steps, with what each of them creates and removes.
+
+use crate::bridge;
+use crate::host::Deadline;
+use crate::node::TIMEOUT_DEFAULT;
+use model::access::AccessChange;
+use model::table::TASKS;
+use model::{Code, Error, Result};
+use sql::front::statement::{AlterDraft, SchemaAction};
+use sql::front::{Statement, parse};
+use std::fmt;
+
+/// The kind of thing that a statement changes.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Effect {
+    Schema,
+    Rights,
+    Rows,
+    Nothing,
+}
+
+/// One statement, or schema changes that take effect together.
+pub struct Step {
+    pub effect: Effect,
+    pub text: String,
+    pub actions: Vec<Action>,
+}
+
+/// An object as a statement names it. Columns and constraints begin with their table.
+#[derive(Clone, PartialEq)]
+pub enum Name {
+    Table(String),
+    Column(String, String),
+    Constraint(String, String),
+    Index(String),
+    View(String),
+    Sequence(String),
+    Routine(String),
+    Role(String),
+}
+
+pub enum Action {
+    Creates(Name),
+    Drops {
+        name: Name,
+        cascade: bool,
+    },
+    /// Deletes rows of a table, or converts the values of a column.
+    Erases(Name),
+    /// Gives some object this name.
+    RenamesTo(String),
+    /// Inserts or updates rows of a table.
+    Writes(String),
+    Reads,
+    /// May remove objects that it does not name.
+    Unknown,
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Name::Table(name) => write!(f, "table \"{name}\""),
+            Name::Column(table, name) => write!(f, "column \"{name}\" of \"{table}\""),
+            Name::Constraint(table, name) => write!(f, "constraint \"{name}\" of \"{table}\""),
+            Name::Index(name) => write!(f, "index \"{name}\""),
+            Name::View(name) => write!(f, "view \"{name}\""),
+            Name::Sequence(name) => write!(f, "sequence \"{name}\""),
+            Name::Routine(name) => write!(f, "routine \"{name}\""),
+            Name::Role(name) => write!(f, "user or role \"{name}\""),
+        }
+    }
+}
+
+/// With `joins`, schema changes that follow one another are one step: they take effect together or not at all.
+///
+/// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
+pub fn of(statements: Vec<String>, joins: bool) -> Result<Vec<Step>> {
+    // The parser needs a thread's stack.
+    bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
+        let mut steps = Vec::<Step>::new();
+        for (number, text) in (1..).zip(statements) {
+            let (effect, actions) = analyze(&text).map_err(|error| error.about(format_args!("statement {number}")))?;
+            match steps.last_mut() {
+                Some(last) if joins && effect == Effect::Schema && last.effect == effect => {
+                    last.text += &format!("\n;\n{text}");
+                    last.actions.extend(actions);
+                }
+                _ => steps.push(Step { effect, text, actions }),
+            }
+        }
+        Ok(steps)
+    })
+}
+
+fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
+    let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
+    Ok(match parse(text)?.statement {
+        Statement::Schema(schema) if !schema.actions.iter().any(fills) => {
+            (Effect::Schema, schema.actions.iter().filter_map(schema_action).collect())
+        }
+        Statement::Insert(insert) if insert.table.text != TASKS => {
+            (Effect::Rows, vec![Action::Writes(insert.table.text)])
+        }
+        Statement::Update(update) => (Effect::Rows, vec![Action::Writes(update.table.text)]),
+        Statement::Delete(delete) => (Effect::Rows, vec![Action::Erases(Name::Table(delete.table.text))]),
+        Statement::Access(access) if access.drops_owned.is_some() => (Effect::Rights, vec![Action::Unknown]),
+        Statement::Access(access) => (Effect::Rights, access_actions(&access.change)),
+        Statement::Query(_) => (Effect::Nothing, vec![Action::Reads]),
+        _ => {
+            let message = "a migration takes no CALL, DO, CREATE TABLE AS, transactions, tasks or changes of tiers";
+            return Err(Error::new(Code::Unsupported, message)
+                .with_hint("write changes of the schema, of rights and of rows as plain statements"));
+        }
+    })
+}
+
+fn drops(name: Name) -> Action {
+    Action::Drops { name, cascade: false }
+}
+
+fn access_actions(change: &AccessChange) -> Vec<Action> {
+    match change {
+        AccessChange::DropRoles { names, .. } => names.iter().cloned().map(Name::Role).map(drops).collect(),
+        AccessChange::RenameRole { to, .. } => vec![Action::RenamesTo(to.clone())],
+        _ => Vec::new(),
+    }
+}
+
+fn schema_action(action: &SchemaAction) -> Option<Action> {
+    use SchemaAction::*;
+    Some(match action {
+        CreateTable { table, .. } => Action::Creates(Name::Table(table.name.clone())),
+        CreateIndex { name, .. } => Action::Creates(Name::Index(name.text.clone())),
+        CreateView { name, .. } => Action::Creates(Name::View(name.text.clone())),
+        CreateSequence { name, .. } => Action::Creates(Name::Sequence(name.text.clone())),
+        CreateRoutine { routine, .. } => Action::Creates(Name::Routine(routine.name.clone())),
+        DropTable { table, cascade, .. } => Action::Drops { name: Name::Table(table.text.clone()), cascade: *cascade },
+        DropView { name, cascade, .. } => Action::Drops { name: Name::View(name.text.clone()), cascade: *cascade },
+        DropIndex { name, .. } => drops(Name::Index(name.text.clone())),
+        DropSequence { name, .. } => drops(Name::Sequence(name.text.clone())),
+        // Views that call it are looked at whether or not it says CASCADE.
+        DropRoutine { name, .. } => Action::Drops { name: Name::Routine(name.text.clone()), cascade: true },
+        Truncate { table, .. } => Action::Erases(Name::Table(table.text.clone())),
+        RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
+        AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),
+        CreateTableAs { name, .. } => Action::Creates(Name::Table(name.text.clone())),
+    })
+}
+
+fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
+    use AlterDraft::*;
+    match alteration {
+        AddColumn { column, .. } => Some(Action::Creates(Name::Column(table, column.name.clone()))),
+        DropColumn { column, .. } => Some(drops(Name::Column(table, column.text.clone()))),
+        DropConstraint { name, .. } => Some(drops(Name::Constraint(table, name.text.clone()))),
+        SetType { column, .. } => Some(Action::Erases(Name::Column(table, column.text.clone()))),
+        RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
+        SetDefault { .. } | DropDefault { .. } | SetNotNull { .. } | DropNotNull { .. } => None,
+        AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } | SetComment { .. } => None,
+    }
+}
+
+/// An object that these steps create and drop for good, without using it for anything that stays. A file whose way
+/// down was taken for a part of its way up looks like that.
+pub fn created_in_vain(steps: &[Step]) -> Option<&Name> {
+    let actions: Vec<&Action> = steps.iter().flat_map(|step| &step.actions).collect();
+    let dropped: Vec<&Name> = actions
+        .iter()
+        .filter_map(|action| if let Action::Drops { name, .. } = action { Some(name) } else { None })
+        .collect();
+    // Those created since the last statement that may have used them, and those of them that are dropped.
+    let (mut unused, mut in_vain) = (Vec::<&Name>::new(), Vec::<&Name>::new());
+    for action in actions {
+        match action {
+            Action::Creates(name) => {
+                in_vain.retain(|other| *other != name);
+                unused.push(name);
+            }
+            Action::Drops { name, .. } if unused.contains(&name) => in_vain.push(name),
+            Action::Writes(table) | Action::Erases(Name::Table(table))
+                if dropped.iter().any(|name| matches!(name, Name::Table(other) if other == table)) => {}
+            Action::Drops { .. } | Action::Unknown => {}
+            Action::Writes(_) | Action::Erases(_) | Action::RenamesTo(_) | Action::Reads => unused.clear(),
+        }
+    }
+    in_vain.first().copied()
+}

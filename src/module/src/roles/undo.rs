@@ -1,0 +1,168 @@
+//! Limits the automatic undo of a failed deploy to the objects that the deploy has created.
+//!
+//! The Raft leader compares the catalog before and after each step that it runs up. So `CREATE TABLE IF NOT EXISTS`
+//! counts only if it made the table. The record is in the leader's memory: a new leader knows of no object that was
+//! created before its term, and drops none of them.
+
+use super::steps::{Action, Effect, Name, Step};
+use catalog::State;
+use model::{RoleId, RoutineId, SequenceId, Table, TableId};
+use std::collections::BTreeSet;
+
+/// An object of the catalog, identified so that it stays the same when it is renamed.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Object {
+    Table(TableId),
+    Column(TableId, usize),
+    Index(TableId, u32),
+    Check(TableId, String),
+    View(String),
+    Sequence(SequenceId),
+    Routine(RoutineId),
+    Role(RoleId),
+}
+
+/// The objects that one roll-out has created in one Raft term.
+#[derive(Default)]
+pub struct Created {
+    rollout_and_term: (u64, u64),
+    objects: BTreeSet<Object>,
+    /// Whether it has removed older rows or columns. Its own tables and columns may hold their only copy then.
+    has_removed_data: bool,
+}
+
+impl Created {
+    /// Forgets everything if it was recorded for another roll-out, or another leader may have run steps since.
+    pub fn continue_in(&mut self, rollout: u64, term: u64) {
+        if self.rollout_and_term != (rollout, term) {
+            *self = Created { rollout_and_term: (rollout, term), ..Created::default() };
+        }
+    }
+
+    /// Records a step that ran up, with the catalog before and after it. One on rows may have failed halfway.
+    pub fn note(&mut self, step: &Step, before: &State, after: &State, has_succeeded: bool) {
+        if has_succeeded || step.effect == Effect::Rows {
+            let mut renamed = Vec::new();
+            for action in &step.actions {
+                self.has_removed_data |= match action {
+                    Action::Drops { name, .. } | Action::Erases(name) => {
+                        holds_data(name) && !self.may_remove(before, name, &renamed)
+                    }
+                    Action::RenamesTo(name) => {
+                        renamed.push(name.as_str());
+                        false
+                    }
+                    other => matches!(other, Action::Unknown),
+                };
+            }
+        }
+        if has_succeeded && matches!(step.effect, Effect::Schema | Effect::Rights) {
+            let older = objects(before);
+            self.objects.extend(objects(after).into_iter().filter(|object| !older.contains(object)));
+        }
+    }
+
+    /// Why these steps must not run down automatically, as the end of a sentence that begins with "it".
+    pub fn objection(&self, state: &State, steps: &[Step]) -> Option<String> {
+        let mut renamed = Vec::new();
+        for action in steps.iter().flat_map(|step| &step.actions) {
+            let (verb, name, cascade) = match action {
+                Action::Drops { name, cascade } => ("drop", name, *cascade),
+                Action::Erases(name @ Name::Table(_)) => ("delete rows of", name, false),
+                Action::Erases(name) => ("convert", name, false),
+                Action::Unknown => return Some("may drop objects that this deploy did not create".into()),
+                Action::RenamesTo(name) => {
+                    renamed.push(name.as_str());
+                    continue;
+                }
+                Action::Creates(_) | Action::Writes(_) | Action::Reads => continue,
+            };
+            let views = if cascade { dependent_views(state, name) } else { Vec::new() };
+            if let Some(older) = [name].into_iter().chain(&views).find(|name| !self.may_remove(state, name, &renamed)) {
+                return Some(format!("would {verb} {older}, which may be older than this deploy"));
+            }
+            if self.has_removed_data && holds_data(name) && find(state, name).is_some() {
+                return Some(format!("would {verb} {name}, which may hold data that this deploy removed elsewhere"));
+            }
+        }
+        None
+    }
+
+    /// Whether a name means nothing, or something that was created. A name that was given since `state` may mean anything.
+    fn may_remove(&self, state: &State, name: &Name, renamed: &[&str]) -> bool {
+        !renamed.iter().any(|new| mentions(name, new))
+            && find(state, name).is_none_or(|object| self.objects.contains(&object))
+    }
+}
+
+fn holds_data(name: &Name) -> bool {
+    matches!(name, Name::Table(_) | Name::Column(..))
+}
+
+fn mentions(name: &Name, word: &str) -> bool {
+    use Name::*;
+    match name {
+        Column(table, name) | Constraint(table, name) => table == word || name == word,
+        Table(name) | Index(name) | View(name) | Sequence(name) | Routine(name) | Role(name) => name == word,
+    }
+}
+
+/// The views that CASCADE drops with an object.
+fn dependent_views(state: &State, name: &Name) -> Vec<Name> {
+    let (mut found, mut next) = (vec![name.clone()], 0);
+    while let Some(used) = found.get(next).cloned() {
+        for view in state.schema.views.values() {
+            let dependent = Name::View(view.name.clone());
+            if view.uses.iter().chain(&view.calls).any(|word| mentions(&used, word)) && !found.contains(&dependent) {
+                found.push(dependent);
+            }
+        }
+        next += 1;
+    }
+    found.split_off(1)
+}
+
+fn find(state: &State, name: &Name) -> Option<Object> {
+    let schema = &state.schema;
+    let index = |table: &Table, name: &str| {
+        table.indexes.iter().find(|index| index.name == name).map(|index| Object::Index(table.id, index.id))
+    };
+    match name {
+        Name::Table(name) => schema.tables.get(name).map(|table| Object::Table(table.id)),
+        Name::Column(table, name) => {
+            let table = schema.tables.get(table)?;
+            table.column_position(name).map(|position| Object::Column(table.id, position))
+        }
+        Name::Constraint(table, name) => {
+            let table = schema.tables.get(table)?;
+            let is_check = table.checks.iter().any(|check| check.name == *name);
+            is_check.then(|| Object::Check(table.id, name.clone())).or_else(|| index(table, name))
+        }
+        Name::Index(name) => {
+            // Of several tables with an index of this name, the oldest is the least likely to be the deploy's.
+            schema.tables.values().filter_map(|table| index(table, name)).min()
+        }
+        Name::View(name) => schema.views.contains_key(name).then(|| Object::View(name.clone())),
+        Name::Sequence(name) => state.sequences.named.get(name).copied().map(Object::Sequence),
+        Name::Routine(name) => schema.routines.get(name).map(|routine| Object::Routine(routine.id)),
+        Name::Role(name) => {
+            state.access.roles.values().find(|role| role.name == *name).map(|role| Object::Role(role.id))
+        }
+    }
+}
+
+fn objects(state: &State) -> BTreeSet<Object> {
+    let schema = &state.schema;
+    let mut all = BTreeSet::new();
+    for table in schema.tables.values() {
+        all.insert(Object::Table(table.id));
+        all.extend((0..table.columns.len()).map(|position| Object::Column(table.id, position)));
+        all.extend(table.indexes.iter().map(|index| Object::Index(table.id, index.id)));
+        all.extend(table.checks.iter().map(|check| Object::Check(table.id, check.name.clone())));
+    }
+    all.extend(schema.views.keys().cloned().map(Object::View));
+    all.extend(state.sequences.named.values().copied().map(Object::Sequence));
+    all.extend(schema.routines.values().map(|routine| Object::Routine(routine.id)));
+    all.extend(state.access.roles.keys().copied().map(Object::Role));
+    all
+}

@@ -5,14 +5,15 @@
 
 local clock = require('clock')
 local fio = require('fio')
+local output = require('picodata.output')
 local password = require('picodata.password')
 local script = require('picodata.script')
+local session_parameters = require('picodata.session_parameters')
+local status = require('picodata.status')
 local terminal = require('picodata.terminal')
 
 local console = {}
 
-local CELL_CHARS_MAX = 60
-local ROWS_SHOWN_MAX = 1000
 -- The exit status that shells give a program which Ctrl-C has ended.
 local INTERRUPTED_STATUS = 130
 
@@ -33,75 +34,6 @@ local INDEXES = [[
     SELECT name, columns, is_unique, is_primary FROM _pico_index WHERE table_name = '%s'
     ORDER BY is_primary DESC, name]]
 
--- Tables --------------------------------------------------------------------------------------------------------------
-
-local function utf8_length(text)
-    local _, continuation = text:gsub('[\128-\191]', '')
-    return #text - continuation
-end
-
-local function utf8_cut(text, chars_max)
-    if utf8_length(text) <= chars_max then return text end
-    local cut, chars = 1, 0
-    while chars < chars_max - 1 do
-        cut = cut + #text:sub(cut):match('^[%z\1-\127\194-\244]?[\128-\191]*')
-        chars = chars + 1
-    end
-    return text:sub(1, cut - 1) .. '…'
-end
-
-local function show(value)
-    if value == nil then return 'NULL' end
-    if type(value) == 'table' then return require('json').encode(value) end
-    if type(value) == 'number' and value % 1 ~= 0 then return ('%.10g'):format(value) end
-    return (tostring(value):gsub('[UL]?LL$', ''):gsub('%c', ' '))
-end
-
-local function is_number(value)
-    return type(value) == 'number' or type(value) == 'cdata' and value ~= nil and tonumber(tostring(value)) ~= nil
-end
-
---- The result of a statement as text: a table, or a line.
-function console.format(answer)
-    if answer.warnings then return 'warning: ' .. table.concat(answer.warnings, '\nwarning: ') end
-    if answer.row_count then return ('%d %s'):format(answer.row_count, answer.row_count == 1 and 'row' or 'rows') end
-    local metadata, rows = answer.metadata or {}, answer.rows or {}
-    local widths, right, cells = {}, {}, {}
-    for i, column in ipairs(metadata) do
-        widths[i], right[i] = utf8_length(column.name), true
-    end
-    for r = 1, math.min(#rows, ROWS_SHOWN_MAX) do
-        cells[r] = {}
-        for i in ipairs(metadata) do
-            local value = rows[r][i]
-            local is_cut = #metadata > 1 and not metadata[i].is_whole
-            local text = is_cut and utf8_cut(show(value), CELL_CHARS_MAX) or show(value)
-            cells[r][i] = text
-            widths[i] = math.max(widths[i], utf8_length(text))
-            if value ~= nil and not is_number(value) then right[i] = false end
-        end
-    end
-    local function line(texts)
-        local padded = {}
-        for i, text in ipairs(texts) do
-            local space = (' '):rep(widths[i] - utf8_length(text))
-            padded[i] = right[i] and space .. text or text .. space
-        end
-        return (' ' .. table.concat(padded, ' | ')):gsub('%s+$', '')
-    end
-    local names, rules = {}, {}
-    for i, column in ipairs(metadata) do
-        names[i], rules[i] = column.name, ('-'):rep(widths[i] + 2)
-    end
-    local out = {(line(names)), table.concat(rules, '+')}
-    for _, row in ipairs(cells) do table.insert(out, (line(row))) end
-    local hidden = #rows > #cells and (', the first %d shown'):format(#cells) or ''
-    table.insert(out, ('(%d %s%s)'):format(#rows, #rows == 1 and 'row' or 'rows', hidden))
-    return table.concat(out, '\n')
-end
-
--- The session ---------------------------------------------------------------------------------------------------------
-
 -- Says what went wrong, and where in a script: `source` is the name of its file, or empty; nil for what was typed. The
 -- server counts lines from the beginning of the statement.
 local function print_error(err, item, source)
@@ -118,73 +50,6 @@ local function print_error(err, item, source)
     end
     io.stderr:write(('ERROR%s%s: %s\n'):format(code, place, text))
 end
-
-function console.print_rows(rows, columns)
-    local metadata = {}
-    for i, name in ipairs(columns) do metadata[i] = {name = name, is_whole = name == 'why'} end
-    print(console.format({metadata = metadata, rows = rows}))
-end
-
-local MIB, GIB = 2 ^ 20, 2 ^ 30
-
-local function share(part, whole)
-    part, whole = tonumber(part), tonumber(whole)
-    if not part or not whole or whole == 0 then return '-' end
-    if whole >= 2 * GIB then return ('%.1f of %.1f GiB'):format(part / GIB, whole / GIB) end
-    return (whole < 10 * MIB and '%.1f of %.1f MiB' or '%.0f of %.0f MiB'):format(part / MIB, whole / MIB)
-end
-
-local function duration(seconds)
-    if seconds == nil then return '-' end
-    if seconds < 120 then return ('%d s'):format(seconds) end
-    return seconds < 7200 and ('%.0f min'):format(seconds / 60) or ('%.0f h'):format(seconds / 3600)
-end
-
-local function print_status(status)
-    print(('cluster %s, leader %s, catalog version %s'):format(status.cluster,
-        status.leader ~= nil and status.leader or '-',
-        status.catalog_version))
-    if status.leader == nil then
-        print('There is no leader: no majority of the voters answers. What stands here is what was known last.')
-    end
-    if status.silent and #status.silent > 0 then
-        print('No answer now from ' .. table.concat(status.silent, ', '))
-    end
-    for _, i in ipairs(status.instances) do
-        if i.raft_error ~= nil then
-            local entries = i.log_behind or 0
-            local how = entries > 0 and ("does not follow the cluster's log, %s entries behind"):format(entries)
-            print(('%s %s: %s'):format(i.name, how or 'is blocked', i.raft_error))
-        end
-    end
-    for _, what in ipairs(status.differs or {}) do
-        print('The schema differs on ' .. what)
-    end
-    local rows = {}
-    for _, i in ipairs(status.instances) do
-        local state = i.state .. (i.leaving and ', leaving' or '')
-        table.insert(rows, {i.name, state, i.master and 'master' or 'replica', i.replicaset, i.tier, i.address})
-    end
-    console.print_rows(rows, {'instance', 'state', 'role', 'replicaset', 'tier', 'address'})
-    rows = {}
-    for _, r in ipairs(status.replicasets) do
-        local in_sync = table.concat(r.in_sync or {}, ' ')
-        table.insert(rows, {r.name, r.master, in_sync, share(r.memory_used, r.memory), r.buckets})
-    end
-    console.print_rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'buckets'})
-    rows = {}
-    for _, w in ipairs(status.work or {}) do
-        table.insert(rows, {w.name, share(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
-    end
-    if #rows > 0 then console.print_rows(rows, {'work', 'done', 'ends in', 'why'}) end
-    rows = {}
-    for _, m in ipairs(status.moves or {}) do
-        local buckets = ('%d-%d'):format(m.first_bucket, m.last_bucket)
-        table.insert(rows, {m.id, m.from, m.to, buckets, m.phase, m.trouble ~= nil and m.trouble or ''})
-    end
-    if #rows > 0 then console.print_rows(rows, {'move', 'from', 'to', 'buckets', 'phase', 'trouble'}) end
-end
-console.print_status = print_status
 
 -- One conversation: `failed` once anything went wrong, `finished` when it is to end.
 local Session = {}
@@ -217,14 +82,24 @@ function Session:fail(err, item, source)
     return false
 end
 
+function Session:set(parameter)
+    if parameter.name == 'statement_timeout' then self.timeout = parameter.seconds end
+    if not self.options.format then output.line('SET') end
+    return true
+end
+
 function Session:execute(item, source)
+    local is_accepted, parameter = pcall(session_parameters.read, item.text)
+    if not is_accepted then return self:fail(parameter, item, source) end
+    if parameter then return self:set(parameter) end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
-    local ok, answer = pcall(self.options.execute, item.text)
+    local text = (self.options.dry_run and 'EXPLAIN ' or '') .. item.text
+    local ok, answer = pcall(self.options.execute, text, {}, self.timeout and {timeout = self.timeout})
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
     if not ok then return self:fail(answer, item, source) end
-    print(console.format(answer))
+    output.result(answer, self.options.format)
     if self.timing then print(('%.1f ms'):format(took_ms)) end
     return true
 end
@@ -242,7 +117,7 @@ local function describe(session, name)
     if #rows == 0 then
         for _, column in ipairs(metadata) do table.insert(rows, {column.name, column.type, ''}) end
     end
-    console.print_rows(rows, {'column', 'type', ''})
+    output.rows(rows, {'column', 'type', ''})
     for _, index in ipairs(execute(INDEXES:format(plain)).rows) do
         local index_name, columns, is_unique, is_primary = unpack(index)
         local kind = (is_unique and 'unique index ' or 'index ') .. index_name
@@ -252,6 +127,7 @@ end
 
 -- Sets a password without sending it: the instance gets what it keeps in its place.
 local function set_password(session, user)
+    if session.options.dry_run then error('\\password has no dry run', 0) end
     if not terminal.is_terminal(0) then error('\\password asks at a terminal; scripts use ALTER USER', 0) end
     local first, second = terminal.read_secret('New password: '), terminal.read_secret('Once more: ')
     if first ~= second then error('the two differ; nothing was changed', 0) end
@@ -264,32 +140,33 @@ end
 local COMMANDS = {
     ['\\q'] = function(session) session.finished = true end,
     ['\\?'] = function() print(HELP) end,
-    ['\\s'] = function(session) console.print_status(session.options.status()) end,
+    ['\\s'] = function(session) status.print(session.options.status()) end,
     ['\\timing'] = function(session)
         session.timing = not session.timing
         print('timing is ' .. (session.timing and 'on' or 'off'))
     end,
     ['\\d'] = function(session, name)
         if name ~= '' then return describe(session, name) end
-        console.print_rows(session.options.execute(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
+        output.rows(session.options.execute(TABLES).rows, {'table', 'distribution', 'engine', 'columns'})
     end,
     ['\\password'] = set_password,
-    ['\\i'] = function(session, name)
-        local file, reason = io.open(name, 'rb')
-        if not file then error(reason, 0) end
-        local text = file:read('*a')
-        file:close()
-        local is_text, decoded = pcall(script.decode, text)
-        if not is_text then error(('%s: %s'):format(name, decoded), 0) end
-        return session:run_text(decoded, name)
-    end,
+    ['\\i'] = function(session, name) return session:run_text(script.read_file(name), name) end,
 }
 COMMANDS['\\h'], COMMANDS['\\dt'] = COMMANDS['\\?'], COMMANDS['\\d']
+-- pg_dump encloses its output in these two, so that no other command can be smuggled in through a name.
+COMMANDS['\\restrict'] = function(session, key) session.restricted_by = key end
+COMMANDS['\\unrestrict'] = function(session, key)
+    if key ~= session.restricted_by then error('\\unrestrict needs the key of \\restrict', 0) end
+    session.restricted_by = nil
+end
 
 function Session:command(item, source)
     local name, argument = item.command:match('^(\\%S*)%s*(.-)%s*;?%s*$')
     local command = COMMANDS[name]
     if not command then return self:fail(name .. ' is not a command; \\? lists them', item, source) end
+    if self.restricted_by and name ~= '\\unrestrict' then
+        return self:fail(name .. ' is not allowed between \\restrict and \\unrestrict', item, source)
+    end
     local ok, answer = pcall(command, self, argument)
     if not ok then return self:fail(answer, item, source) end
     return answer ~= false
@@ -314,10 +191,13 @@ function Session:run_text(text, source)
     end, source)
 end
 
---- Runs text that holds whole statements. Returns whether all of them succeeded.
-function console.run_text(text, options)
+--- Runs texts that hold whole statements, one after the other. Returns whether all statements succeeded.
+function console.run_texts(texts, options)
     local session = new_session(options)
-    session:run_text(script.decode(text), text:find('\n') and '' or nil)
+    for _, text in ipairs(texts) do
+        local has_ended = session:run_text(script.decode(text), text:find('\n') and '' or nil)
+        if not has_ended or session.finished then break end
+    end
     return not session.failed
 end
 
@@ -349,10 +229,12 @@ end
 --- Reads and runs statements until the input ends. Returns whether all of them succeeded; true at a terminal, where
 -- failures were seen.
 --
--- options.execute  function(text) -> the result of picodata.sql, or raises
+-- options.execute  function(text, params, opts) -> the result of picodata.sql, or raises
 -- options.status   function() -> the result of picodata.status
 -- options.cancel   function() that ends the running statement, where Ctrl-C is to do that
 -- options.force    whether a script goes on after an error
+-- options.dry_run  whether statements are only explained
+-- options.format   how results are printed: see output.result
 function console.run(options)
     local session = new_session(options)
     if terminal.is_terminal(0) then

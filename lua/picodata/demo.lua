@@ -1,8 +1,7 @@
 -- The demo: four instances on loopback, the nycflights13 data set, and a handful of queries over it.
 --
--- In comes where things are: the program that runs an instance, and a folder for everything that the demo writes. It is
--- a client like any other: it starts processes, then speaks IPROTO. Run again, it starts what is not running and loads
--- what is not there.
+-- It writes only below ./.run. It is a client like any other: it starts processes, then speaks IPROTO. Run again, it
+-- starts what is not running and loads what is not there.
 
 local clock = require('clock')
 local csv = require('csv')
@@ -12,12 +11,14 @@ local fiber = require('fiber')
 local ffi = require('ffi')
 local fio = require('fio')
 local yaml = require('yaml')
-local cli = require('picodata.cli')
+local client = require('picodata.client')
 local console = require('picodata.console')
+local output = require('picodata.output')
 local terminal = require('picodata.terminal')
 
 local demo = {}
 
+local DIR = '.run'
 local INSTANCES = 4
 local REPLICATION_FACTOR = 2
 local FIRST_PORT = tonumber(os.getenv('PICODATA_DEMO_PORT') or 3301)
@@ -96,9 +97,9 @@ local function shell(...)
     local quoted = {}
     for _, word in ipairs({...}) do table.insert(quoted, "'" .. word:gsub("'", "'\\''") .. "'") end
     local pipe = io.popen(table.concat(quoted, ' ') .. ' 2>&1; echo "status $?"')
-    local output = pipe:read('*a')
+    local printed = pipe:read('*a')
     pipe:close()
-    local text, status = output:match('^(.*)status (%d+)%s*$')
+    local text, status = printed:match('^(.*)status (%d+)%s*$')
     if status ~= '0' then error(('%s failed:\n%s'):format(table.concat({...}, ' '), text), 0) end
     return text
 end
@@ -152,7 +153,7 @@ local function login(i)
 end
 
 local function connect(i)
-    return cli.connect(login(i))
+    return client.connect(login(i))
 end
 
 -- The process of instance i, or nil when it does not run. A pid file may outlive its process, and the number be given
@@ -334,17 +335,18 @@ local function run_queries(connections)
         local answer = connections[i]:call('picodata.sql', {query[2]})
         local took_ms = (clock.monotonic() - started) * 1000
         print(('\n%s (asked of i%d, %.1f ms)'):format(query[1], i, took_ms))
-        print(console.format(answer))
+        output.result(answer)
     end
 end
 
 function demo.sql()
     print(('\nThe cluster runs at %s to %s; user admin, password %s.'):format(address(1), address(INSTANCES), PASSWORD))
-    return console.run(cli.session(login(1))) and 0 or 1
+    return console.run(client.session(login(1))) and 0 or 1
 end
 
 --- Starts what is not running, loads what is not there, runs the queries, and opens a prompt on a terminal.
-function demo.start(options)
+function demo.start(program)
+    local options = {program = program, dir = fio.abspath(DIR)}
     fio.mktree(options.dir)
     print(('Starting %d instances at %s to %s, with data and logs in %s'):format(INSTANCES, address(1),
         address(INSTANCES), options.dir))
@@ -372,11 +374,12 @@ function demo.start(options)
 end
 
 --- Ends the instances; their data stays.
-function demo.stop(options)
+function demo.stop()
+    local dir = fio.abspath(DIR)
     local SIGTERM, SIGKILL = 15, 9
     local stopped = 0
     for i = 1, INSTANCES do
-        local pid = running(options.dir, i)
+        local pid = running(dir, i)
         if pid then
             ffi.C.kill(pid, SIGTERM)
             stopped = stopped + 1
@@ -384,14 +387,14 @@ function demo.stop(options)
     end
     local deadline = clock.monotonic() + STOP_TIMEOUT_S
     for i = 1, INSTANCES do
-        while running(options.dir, i) do
+        while running(dir, i) do
             if clock.monotonic() > deadline then
-                ffi.C.kill(running(options.dir, i), SIGKILL)
+                ffi.C.kill(running(dir, i), SIGKILL)
             end
             fiber.sleep(0.05)
         end
     end
-    print(('%d instances stopped; their data stays in %s'):format(stopped, options.dir))
+    print(('%d instances stopped; their data stays in %s'):format(stopped, dir))
     return 0
 end
 

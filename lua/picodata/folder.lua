@@ -3,10 +3,16 @@
 local ffi = require('ffi')
 local fio = require('fio')
 local socket = require('socket')
+local ignore = require('picodata.ignore')
+local script = require('picodata.script')
 
 local folder = {}
 
 local MIB_MAX, ENTRIES_MAX = 16, 10000
+local IGNORE_FILE = '.roleignore'
+local TOO_MUCH_HINT = 'list what the role does not need in ' .. IGNORE_FILE
+--- The programs, documentation and records that LuaRocks installs beside the modules.
+local NO_MODULES = {'^%.rocks/bin$', '^%.rocks/lib/luarocks$', '^%.rocks/share/tarantool/rocks$'}
 --- Editors save in several steps: a change is over when nothing follows for this long.
 local QUIET_S = 0.1
 --- IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
@@ -18,8 +24,12 @@ ffi.cdef [[
     ssize_t read(int fd, void *buffer, size_t count);
 ]]
 
---- Tests, hidden files, and what editors leave behind are no part of a role.
+--- Tests, hidden files, and what editors leave behind are no part of a role. The modules in `.rocks` are.
 local function belongs(path)
+    if path == '.rocks' then return true end
+    for _, pattern in ipairs(NO_MODULES) do
+        if path:find(pattern) then return false end
+    end
     return path ~= 'test' and not fio.basename(path):find('^[.#]') and not path:find('~$')
 end
 
@@ -28,17 +38,21 @@ local function walk(root)
     if not fio.path.is_dir(root) then
         error(('%s is no folder'):format(root), 0)
     end
+    local ignore_file = root .. '/' .. IGNORE_FILE
+    local is_ignored = ignore.read(fio.path.exists(ignore_file) and script.read_file(ignore_file) or '')
     local files, folders = {}, {''}
     for _, inner in ipairs(folders) do
         for _, name in ipairs(assert(fio.listdir(root .. '/' .. inner))) do
             local path = inner .. name
-            if belongs(path) and fio.path.is_dir(root .. '/' .. path) then
+            local is_folder = fio.path.is_dir(root .. '/' .. path)
+            local is_wanted = belongs(path) and not is_ignored(path, is_folder)
+            if is_wanted and is_folder then
                 table.insert(folders, path .. '/')
-            elseif belongs(path) and fio.path.is_file(root .. '/' .. path) then
+            elseif is_wanted and fio.path.is_file(root .. '/' .. path) then
                 table.insert(files, path)
             end
             if #files + #folders > ENTRIES_MAX then
-                error(('%s has more than %d files: is it the folder of a role?'):format(root, ENTRIES_MAX), 0)
+                error(('%s has more than %d files; %s'):format(root, ENTRIES_MAX, TOO_MUCH_HINT), 0)
             end
         end
     end
@@ -56,8 +70,10 @@ function folder.read(root)
         bytes = bytes + file:stat().size
         files[path] = bytes <= MIB_MAX * 2 ^ 20 and file:read()
         file:close()
-        if not files[path] then
-            error(('%s/%s can not be read, or the files have more than %d MiB together'):format(root, path, MIB_MAX), 0)
+        if bytes > MIB_MAX * 2 ^ 20 then
+            error(('with %s the files have more than %d MiB; %s'):format(path, MIB_MAX, TOO_MUCH_HINT), 0)
+        elseif not files[path] then
+            error(('%s/%s can not be read'):format(root, path), 0)
         end
     end
     return files

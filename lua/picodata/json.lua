@@ -25,6 +25,7 @@ local function text_of(value)
 end
 
 return {
+    number_text = number_text,
     encode = function(value)
         -- MessagePack says which tables are arrays, and bounds their depth.
         return text_of((msgpack.decode(msgpack.encode(value))))

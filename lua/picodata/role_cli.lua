@@ -1,88 +1,87 @@
--- `picodata role ...`. Each command returns the exit status, or raises.
+-- The commands `picodata role ...`. Each gets its parsed command line (see commands.lua), and returns the exit status
+-- or raises.
 
 local fio = require('fio')
 local json = require('json')
-local yaml = require('yaml')
-local cli = require('picodata.cli')
-local console = require('picodata.console')
-local encode = require('picodata.json').encode
+local arguments = require('picodata.arguments')
+local client = require('picodata.client')
 local folder = require('picodata.folder')
+local output = require('picodata.output')
+local yaml_file = require('picodata.yaml_file')
 
-local role_cli = {}
+local commands = {}
 
---- A value as YAML reads it; `default` and `null` reset it.
-local function value_of(text)
-    if text == 'default' or text == 'null' then return box.NULL end
-    local is_yaml, value = pcall(yaml.decode, text)
-    if is_yaml and value ~= nil and (type(value) ~= 'string' or text:find('^["\']')) then return value end
-    return text
-end
-
-local function is_address(word)
-    return word:find(':') and not word:find('^[[{"].*[]}"]$') and not fio.path.is_dir(word)
-end
-
---- Sorts words into plain ones, `address`, `config` from NAME=VALUE, and the options that a command takes.
-local function sort_out(words, takes)
-    local given, at = {config = {}}, 2
-    while words[at] do
-        local word = words[at]
-        local option, attached = word:match('^%-%-([^=]+)=?(.*)$')
-        local name, value = word:match('^([%w_.-]+)=(.*)$')
-        if option and takes[option] == 'value' then
-            at = attached == '' and at + 1 or at
-            given[option] = attached == '' and words[at] or attached
-        elseif option and takes[option] == 'flag' then
-            given[option] = true
-        elseif option then
-            return nil, ('role %s has no option --%s'):format(words[1], option)
-        elseif name and takes.config then
-            given.config[name] = value_of(value)
-        elseif is_address(word) or word:find('^%d+$') and not (takes.words and #given < takes.words) then
-            given.address = word
-        elseif #given < (takes.words or 1) then
-            table.insert(given, word)
-        else
-            return nil, ('role %s does not take "%s"; an address is HOST:PORT'):format(words[1], word)
-        end
-        at = at + 1
-    end
-    return given
-end
+local UNHEALTHY = {unhealthy = true, unplaced = true, failed = true}
 
 local function call(given, name, ...)
-    return cli.connect(given.address):call('picodata.role.' .. name, {...})
+    local connection = client.connect(given.address)
+    local result = connection:call('picodata.role.' .. name, {...})
+    connection:close()
+    return result
 end
+
+-- Configuration -------------------------------------------------------------------------------------------------------
+
+-- The value of NAME=VALUE for an entry of a type; the type is nil when it is not known.
+local function value_of(name, text, kind)
+    if text == 'default' or text == 'null' then return box.NULL end
+    if text == '' or kind == 'string' and not text:find('^(["\']).*%1$') then return text end
+    local is_yaml, value = pcall(yaml_file.decode, text, {})
+    if is_yaml and value ~= nil then return value end
+    if is_yaml or kind == nil or kind == 'string' then return text end
+    arguments.refuse('the value of %s: %s', name, value)
+end
+
+-- The values of --config and of NAME=VALUE. `get_types` returns the types of the role's entries by their names.
+local function read_config(given, get_types)
+    if not given.config and next(given.assignments) == nil then return {} end
+    local types, strings, config = get_types(), {}, {}
+    for name, kind in pairs(types) do
+        if kind == 'string' then table.insert(strings, name) end
+    end
+    if given.config then
+        config = yaml_file.read(given.config, {strings = strings, variables = true})
+        if type(config) ~= 'table' or #config > 0 then error(given.config .. ' has no lines NAME: VALUE', 0) end
+    end
+    for name, text in pairs(given.assignments) do config[name] = value_of(name, text, types[name]) end
+    return config
+end
+
+-- The configuration for the role in a folder. Errors in its manifest are left to the deploy, which checks all of it.
+local function config_for_folder(given)
+    return read_config(given, function()
+        local schema, types = yaml_file.manifest(given.folder).config, {}
+        for name, entry in pairs(type(schema) == 'table' and schema or {}) do
+            types[name] = type(entry) == 'table' and entry.type or 'string'
+        end
+        return types
+    end)
+end
+
+-- Commands ------------------------------------------------------------------------------------------------------------
 
 local function show(role)
     local coming = role.next_version and ', to ' .. role.next_version or ''
-    print(('%s %s: %s%s'):format(role.name, role.version or '-', role.state, coming))
+    output.line(('%s %s: %s%s'):format(role.name, role.version or '-', role.state, coming))
     local rows, failure = {}, role.failure
     for i, instance in ipairs(role.instances) do
-        local trouble = instance.step and ('%s: %s'):format(instance.step, instance.error or '') or ''
-        rows[i] = {instance.name, instance.version or '', instance.state, trouble}
+        local error_text = instance.step and ('%s: %s'):format(instance.step, instance.error or '') or ''
+        rows[i] = {instance.name, instance.version or '', instance.state, error_text}
     end
-    console.print_rows(rows, {'instance', 'version', 'state', 'error'})
+    output.rows(rows, {'instance', 'version', 'state', 'error'})
     if failure then
         local where = ('%s failed on %s in %s'):format(failure.version, failure.instance, failure.step)
-        print(where .. ': ' .. (failure.error or ''))
+        output.line(where .. ': ' .. (failure.error or ''))
+    end
+    if role.extra_migrations then
+        local files = table.concat(role.extra_migrations, ', ')
+        output.line(('applied by a version that does not run: %s; `rollback --down` undoes them'):format(files))
     end
     return 0
 end
 
-local COMMANDS = {
-    new = {needs = 'a name'},
-    test = {needs = 'a folder', config = true},
-    deploy = {needs = 'a folder', config = true, watch = 'flag', settle = 'value'},
-    configure = {needs = 'a name', config = true},
-    rollback = {needs = 'a name', down = 'flag'},
-    drop = {needs = 'a name', force = 'flag', ['forget-migrations'] = 'flag'},
-    call = {needs = 'the name of a function', words = 2, on = 'value'},
-    status = {},
-}
-
-function COMMANDS.new.run(given)
-    local path, files = given[1], {}
+function commands.new(given)
+    local path, files = given.folder, {}
     local name = fio.basename(fio.abspath(path))
     if not name:find('^%l[%l%d_]*$') then
         error(('"%s" is no name for a role: use small Latin letters, digits and _'):format(name), 0)
@@ -95,63 +94,60 @@ function COMMANDS.new.run(given)
     return 0
 end
 
-function COMMANDS.test.run(given)
-    return require('picodata.role_test').run(given[1], given.config)
+function commands.test(given)
+    return require('picodata.role_test').run(given.program, given.folder, config_for_folder(given))
 end
 
-function COMMANDS.deploy.run(given)
-    local settle = tonumber(given.settle) or given.settle or given.watch and 0
+function commands.deploy(given)
+    local settle = given.watch and 0
+    if given.settle then settle = tonumber(given.settle) or arguments.refuse('--settle takes a number of seconds') end
     local function deploy()
-        local options = {config = given.config, settle = settle, draft = given.watch}
-        return call(given, 'deploy', folder.read(given[1]), options)
+        local files = folder.read(given.folder)
+        return call(given, 'deploy', files, {config = config_for_folder(given), settle = settle, draft = given.watch})
     end
     if not given.watch then return show(deploy()) end
-    folder.watch(given[1], function()
+    folder.watch(given.folder, function()
         local is_done, role = pcall(deploy)
+        if type(role) == 'table' and role.usage then error(role) end
         print(is_done and ('%s %s is deployed'):format(role.name, role.version) or 'not deployed: ' .. tostring(role))
     end)
 end
 
-function COMMANDS.configure.run(given)
-    print(encode(call(given, 'configure', given[1], given.config).config))
+function commands.configure(given)
+    local config = read_config(given, function() return call(given, 'status', given.role).config_types or {} end)
+    output.json(call(given, 'configure', given.role, config).config)
     return 0
 end
 
-function COMMANDS.rollback.run(given)
-    return show(call(given, 'rollback', given[1], {down = given.down}))
+function commands.rollback(given)
+    return show(call(given, 'rollback', given.role, {down = given.down}))
 end
 
-function COMMANDS.drop.run(given)
-    call(given, 'drop', given[1], {force = given.force, forget_migrations = given['forget-migrations']})
-    print(given[1] .. ' is dropped; its tables stay')
+function commands.drop(given)
+    call(given, 'drop', given.role, {force = given.force, forget_migrations = given.forget_migrations})
+    print(given.role .. ' is dropped; its tables stay')
     return 0
 end
 
-function COMMANDS.call.run(given)
-    local is_json, args = pcall(json.decode, given[2] or '[]')
+function commands.call(given)
+    local is_json, args = pcall(json.decode, given.json or '[]')
     if not is_json then error([[the arguments are an array in JSON, such as '["Ann", 17]']], 0) end
-    print(encode((call(given, 'call', given[1], args, {on = given.on}))))
+    output.json(call(given, 'call', given.name, args, {on = given.on}))
     return 0
 end
 
-function COMMANDS.status.run(given)
-    local roles, status = call(given, 'status', given[1]), 0
-    for _, role in ipairs(given[1] and {roles} or roles) do
-        show(role)
-        status = ({unhealthy = 3, unplaced = 3, failed = 3})[role.state] or status
+function commands.status(given)
+    local result, status = call(given, 'status', given.role), 0
+    if given.json then
+        output.json(result)
+    elseif next(result) == nil then
+        print('no role is deployed')
     end
-    if next(roles) == nil then print('no role is deployed') end
+    for _, role in ipairs(given.role and {result} or result) do
+        if not given.json then show(role) end
+        if UNHEALTHY[role.state] then status = 3 end
+    end
     return status
 end
 
---- Returns the exit status; or nil and what is wrong with the words.
-function role_cli.main(words)
-    local command = COMMANDS[words[1] or '']
-    if not command then return nil, 'role takes new, test, deploy, call, status, configure, rollback or drop' end
-    local given, reason = sort_out(words, command)
-    if not given then return nil, reason end
-    if command.needs and not given[1] then return nil, ('role %s needs %s'):format(words[1], command.needs) end
-    return command.run(given)
-end
-
-return role_cli
+return commands

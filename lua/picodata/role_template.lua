@@ -7,6 +7,13 @@ place: all    # or masters, one, {copies: 2, labels: {kind: compute}}
 config:
   greeting: {type: string, default: Hello}
 ]],
+    ['.roleignore'] = [[
+# Files that are not deployed, with the patterns of .gitignore. Hidden files and test/ never are.
+/README.md
+venv/
+__pycache__/
+node_modules/
+]],
     ['init.lua'] = [[
 local role = {functions = {}, tasks = {}}
 

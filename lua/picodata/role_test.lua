@@ -6,9 +6,10 @@ local fio = require('fio')
 local popen = require('popen')
 local socket = require('socket')
 local yaml = require('yaml')
-local cli = require('picodata.cli')
+local client = require('picodata.client')
 local folder = require('picodata.folder')
 local script = require('picodata.script')
+local yaml_file = require('picodata.yaml_file')
 
 local role_test = {}
 
@@ -18,8 +19,7 @@ local INSTANCES_MAX = 8
 --- The folders of a role and of those that it needs, which lie beside it, in the order of their deploys.
 local function with_needs(path, found)
     if not found[path] then
-        local manifest = cli.options(path .. '/role.yaml')
-        found[path] = type(manifest) == 'table' and manifest or {}
+        found[path] = yaml_file.manifest(path)
         for _, name in ipairs(type(found[path].needs) == 'table' and found[path].needs or {}) do
             with_needs(fio.pathjoin(fio.dirname(path), name), found)
         end
@@ -56,7 +56,7 @@ end
 
 --- A connection, if all of this many instances own buckets.
 local function connect_when_whole(login, count)
-    local connection, owners = cli.connect(login), 0
+    local connection, owners = client.connect(login), 0
     for _, replicaset in ipairs(connection:call('picodata.status').replicasets) do
         owners = owners + (replicaset.master ~= nil and replicaset.buckets > 0 and 1 or 0)
     end
@@ -64,14 +64,14 @@ local function connect_when_whole(login, count)
 end
 
 --- Starts instances in a folder, adds them to `processes`, and returns a connection.
-local function start(dir, processes, count, options)
+local function start(program, dir, processes, count, options)
     local addresses, password = free_addresses(count), digest.urandom(16):hex()
     options.peers, options.admin_password, options.cluster_secret = addresses, 'p' .. password, 's' .. password
     for i, address in ipairs(addresses) do
         local base = ('%s/i%d'):format(dir, i)
         options.name, options.listen, options.data_dir, options.log = 'i' .. i, address, base, base .. '.log'
         folder.write(dir, {[options.name .. '.yaml'] = yaml.encode(options)})
-        local command = {fio.readlink('/proc/self/exe'), cli.program, 'run', base .. '.yaml'}
+        local command = {fio.readlink('/proc/self/exe'), program, 'run', base .. '.yaml'}
         processes[i] = assert(popen.new(command, {stdin = popen.opts.DEVNULL}))
     end
     local login = ('admin:%s@%s'):format(options.admin_password, addresses[1])
@@ -114,14 +114,14 @@ local function run_files(paths)
     return failed == 0
 end
 
---- Returns the exit status. `config` is the role's own.
-function role_test.run(path, config)
+--- Returns the exit status. `program` is the command that runs instances; `config` is the role's own.
+function role_test.run(program, path, config)
     path = fio.abspath(path)
     local roles, paths = with_needs(path, {}), fio.glob(path:gsub('[][*?\\]', '\\%0') .. '/test/*.lua')
     if #paths == 0 then error(('%s/test has no .lua files'):format(path), 0) end
     local dir, processes = fio.tempdir(), {}
     local has_run, outcome = pcall(function()
-        local picodata = remote(start(dir, processes, fitting(roles)), 'picodata')
+        local picodata = remote(start(program, dir, processes, fitting(roles)), 'picodata')
         for _, role in ipairs(roles) do
             picodata.role.deploy(folder.read(role), {config = role == path and config or nil})
         end

@@ -28,7 +28,7 @@ def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path, 
     for n in range(200):
         for table in ("t", "g", "cold"):
             cluster[n % 4].sql(f"INSERT INTO {table} VALUES (?, ?)", n, n)
-    assert "set_setting('balance', false)" in refused(cluster[0], str(tmp_path / "b" / "i1"))
+    assert "picodata set balance off" in refused(cluster[0], str(tmp_path / "b" / "i1"))
     cluster[0].call("set_setting", "balance", False)
     client = cluster[3].connect()
     writer = Worker(lambda n: client.call("picodata.sql", ("INSERT INTO t VALUES (?, ?)", [1000 + n, n])))

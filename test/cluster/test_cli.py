@@ -1,13 +1,18 @@
 """The command `picodata` and the ways to install it, as a new user meets them."""
 
+import csv
 import fcntl
+import io
+import json
 import os
 import pty
 import select
 import shutil
 import subprocess
 import termios
+from concurrent.futures import ThreadPoolExecutor
 
+import programs
 import pytest
 from harness import PASSWORD, ROOT, environment, wait_until
 
@@ -48,6 +53,138 @@ def test_usage(tmp_path):
         status, out, err = run(*words)
         assert (status, out) == (2, "") and "picodata sql" in err
     assert "slq" in run("slq")[2]
+
+
+def listed_commands():
+    """The words of each command in the help."""
+    lines = [line.split("  ")[0].split()[1:] for line in run("help")[1].splitlines() if line.startswith("picodata ")]
+    return [words[:2] if words[0] in ("role", "demo") else words[:1] for words in lines]
+
+
+def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
+    commands, page = listed_commands(), (ROOT / "docs/operating.md").read_text()
+    assert ["role", "deploy"] in commands and ["set"] in commands
+    for words in commands:
+        name = " ".join(words)
+        status, out, err = run(*words, "--dry-rnu", cwd=tmp_path)
+        assert (status, out) == (2, "") and "--dry-rnu" in err, name
+        assert run(*words, "--help", cwd=tmp_path)[1].startswith(f"picodata {name}"), name
+        assert f"`picodata {words[0]}" in page, name
+
+
+@pytest.mark.parametrize(
+    "line, complaint",
+    [
+        ("switchover default_1 DB --dry-run", "no option --dry-run"),
+        ("set min_in_sync 2 DB --dry-run", "no option --dry-run"),
+        ("expel i2 DB --dry-run=no", "takes no value"),
+        ("expel i1 i2 DB", "commas"),
+        ("expel DB", "needs the names"),
+        ("set balance DB", "needs a value"),
+        ("status DB DB", "does not take"),
+        ("sql DB -c --dry-run", "-c needs TEXT"),
+        ("sql DB --csv --json", "either"),
+        ("role deploy . DB --settle 1 --settle 2", "twice"),
+        ("role deploy . DB --settle soon", "seconds"),
+        ("role drop a b", 'does not take "b"'),
+        ("role delpoy .", "not a command"),
+        ("demo strat", 'does not take "strat"'),
+    ],
+)
+def test_an_invalid_command_line_does_nothing(shop, line, complaint):
+    status, out, err = run(*line.replace("DB", address(shop[0])).split())
+    assert (status, out) == (2, "") and complaint in err and PASSWORD not in err, err
+
+
+def test_an_address_may_be_short_or_stand_first(shop):
+    env, port = {**environment(), "PICODATA_PASSWORD": PASSWORD}, shop[0].address.split(":")[1]
+    for words in (["settings", port], ["settings", f":{port}"], ["role", "status", port]):
+        assert run(*words, env=env)[0] == 0, words
+    assert run("set", shop[0].address, "sql_rows_max", "default", env=env)[0] == 0
+
+
+def test_each_text_runs_in_its_order_up_to_the_first_error(shop):
+    texts = ["-c", "SELECT 1 AS a", "-c", "SELEC", "-c", "SELECT 3 AS c"]
+    assert run("sql", address(shop[0]), "--csv", *texts)[:2] == (1, "a\n1\n")
+    assert run("sql", address(shop[0]), "--csv", "--force", *texts)[:2] == (1, "a\n1\nc\n3\n")
+
+
+VALUES = {
+    "'FULL'": "FULL",
+    "'1ULL'": "1ULL",
+    "repeat('ü', 300)": "ü" * 300,
+    "CAST(1234567890.25 AS DOUBLE)": "1234567890.25",
+    "CAST(0.1 AS DOUBLE) + CAST(0.2 AS DOUBLE)": "0.30000000000000004",
+    "CAST(0.1 AS REAL)": "0.1",
+    "CAST('-Infinity' AS DOUBLE)": "-Infinity",
+    "99999999999999": "99999999999999",
+    "1000000000000000": "1000000000000000",
+    "-9223372036854775807": "-9223372036854775807",
+    "12345678901234567890.50": "12345678901234567890.50",
+    "x'00ff'": "\\x00ff",
+}
+
+
+def test_output_that_is_no_terminal_has_every_row_character_and_digit(shop):
+    at, query = address(shop[0]), "SELECT " + ", ".join(f"{value} AS c{n}" for n, value in enumerate(VALUES))
+    assert [cell.strip() for cell in run("sql", at, "-c", query)[1].splitlines()[2].split("|")] == [*VALUES.values()]
+    assert run("sql", at, "--csv", "-c", query)[1].splitlines()[1].split(",") == [*VALUES.values()]
+    (row,) = json.loads(run("sql", at, "--json", "-c", query)[1])["rows"]
+    assert row[3:5] == [1234567890.25, 0.1 + 0.2] and row[6] == "-Infinity"
+    assert row[9:] == [-9223372036854775807, "12345678901234567890.50", "\\x00ff"]
+    lines = run("sql", at, "-c", "SELECT * FROM generate_series(1, 1500) ORDER BY 1")[1].splitlines()
+    assert [line.strip() for line in lines[-2:]] == ["1500", "(1500 rows)"]
+
+
+def test_csv_keeps_separators_line_breaks_and_null(shop):
+    out = run("sql", address(shop[0]), "--csv", "-c", """SELECT 'a,"b"' AS x, E'c\\nd' AS y, '' AS e, NULL AS n""")[1]
+    assert list(csv.reader(io.StringIO(out))) == [["x", "y", "e", "n"], ['a,"b"', "c\nd", "", ""]]
+    assert out.endswith(',"",\n')
+
+
+def test_output_that_can_not_be_written_fails(shop):
+    with open("/dev/full", "w") as full:
+        words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
+        done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
+    assert done.returncode == 1 and "can not be written" in done.stderr
+
+
+DUMP = """\\restrict key1
+SET statement_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET default_tablespace = '';
+CREATE TABLE public.dumped (id integer NOT NULL PRIMARY KEY);
+INSERT INTO public.dumped VALUES (1);
+\\unrestrict key1
+"""
+
+
+def test_set_is_obeyed_or_refused(shop):
+    at = address(shop[0])
+    status, _, err = run("sql", at, text=DUMP)
+    assert (status, err) == (0, "") and shop[0].sql("SELECT * FROM dumped") == [[1]]
+    for setting in ["search_path TO shop", "TIME ZONE 'Asia/Tokyo'", "standard_conforming_strings = off", "role = a"]:
+        status, _, err = run("sql", at, text=f"SET {setting};\nDELETE FROM dumped;")
+        assert status == 1 and "not supported" in err and shop[0].sql("SELECT * FROM dumped") == [[1]], err
+    status, _, err = run("sql", at, text=f"SET statement_timeout = '50ms';\n{ENDLESS};")
+    assert status == 1 and str(programs.CODES["TIMEOUT"]) in err, err
+    assert "not allowed" in run("sql", at, text="\\restrict a\n\\i other.sql\n")[2]
+
+
+ENDLESS = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b"
+
+
+def test_a_running_statement_is_listed_and_cancelled(shop):
+    at = address(shop[1])
+    with ThreadPoolExecutor() as pool:
+        endless = pool.submit(run, "sql", address(shop[0]), "-c", ENDLESS)
+        (query,) = wait_until(lambda: json.loads(run("queries", at, "--json")[1])["queries"], "the statement to run")
+        listed = run("queries", at)[1]
+        assert run("cancel", query["id"], at)[0] == 0
+        assert query["id"] in listed and ENDLESS in listed and "ERROR 20203" in endless.result()[2]
+    assert run("cancel", query["id"], at)[0] == 1
 
 
 def test_statements_come_from_the_command_line_or_standard_input(shop):
@@ -110,7 +247,7 @@ def test_what_fails_says_why_and_ends_with_1(shop):
         status, out, err = run("sql", address(shop[0]), text=f"{command}\nSELECT 1 AS one;")
         assert status == 1 and command.split()[-1] in err and " one" not in out, (command, err)
     status, _, err = run("sql", "127.0.0.1:1", "-c", "SELECT 1")
-    assert status == 1 and "127.0.0.1:1" in err and "refused" in err
+    assert status == 1 and "127.0.0.1:1" in err and "refused" in err and "password" not in err
     status, _, err = run("sql", "admin:hush@a:b:c", "-c", "SELECT 1")
     assert status == 1 and "HOST:PORT" in err and "hush" not in err
     status, _, err = run("expel", "i9", address(shop[0]))
@@ -259,14 +396,23 @@ def test_operators_need_no_connector(shop):
     at = address(shop[0])
     assert run("weight", "default_2", "2", at)[0] == 0
     assert shop[0].replicaset("default_2")["weight"] == 2
-    assert run("set", "balance", "false", at)[0] == 0
+    assert run("set", "balance", "off", at)[:2] == (0, "balance is false\n")
     settings = run("settings", at)[1]
+    assert all(setting["meaning"] in settings for setting in json.loads(run("settings", at, "--json")[1]))
     assert any(line.split()[:4] == ["balance", "|", "false", "|"] for line in settings.splitlines()), settings
-    assert run("set", "balance", "default", at)[0] == 0
+    assert run("set", "balance", "default", at)[:2] == (0, "balance is true, its default\n")
     assert run("weight", "default_2", "1", at)[0] == 0
     assert run("switchover", "default_1", at)[1] == "", "there is no other member"
     status, _, err = run("switchover", "default_1", "i2", at)
     assert status == 1 and "error 20002" in err
+
+
+def test_labels_are_changed_one_by_one(shop):
+    at = address(shop[0])
+    assert run("labels", "i2", "kind=compute", "disk=ssd", at)[0] == 0
+    assert "disk=ssd rack=3" in run("labels", "i2", "kind=", "rack=3", at)[1]
+    assert json.loads(run("labels", at, "--json")[1]) == {"i1": {}, "i2": {"disk": "ssd", "rack": "3"}}
+    assert (run("labels", "i9", at)[0], run("labels", "a=b", at)[0]) == (1, 2)
 
 
 def test_a_link_to_the_command_runs_it(tmp_path):
@@ -282,15 +428,20 @@ def test_status_shows_instances_and_replicasets(shop):
     assert status == 0
     for word in ["cluster test", "i1", "i2", "Online", "master", "1500"]:
         assert word in out, out
+    assert json.loads(run("status", address(shop[0]), "--json")[1])["name"] == "i1"
 
 
 def test_an_instance_runs_from_a_yaml_file(workshop, tmp_path):
     instance = workshop.instance(name="y1")
-    lines = [f"{key}: {value!r}" for key, value in instance.config.items()]
-    (tmp_path / "y1.yaml").write_text("\n".join(lines))
-    process = subprocess.Popen([PROGRAM, "run", tmp_path / "y1.yaml"], env=environment(), cwd=tmp_path)
+    written = {key: repr(value) for key, value in instance.config.items()}
+    written |= {"admin_password": "${PW}", "memtx_memory": "100M", "log_level": "verbose", "peers": instance.address}
+    written |= {"failure_domain": "{zone: a, rack: 3}"}
+    (tmp_path / "y1.yaml").write_text("---\n" + "\n".join(f"{key}: {value}" for key, value in written.items()))
+    env = {**environment(), "PW": PASSWORD}
+    process = subprocess.Popen([PROGRAM, "run", tmp_path / "y1.yaml"], env=env, cwd=tmp_path)
     try:
         wait_until(lambda: instance.sql("SELECT 1") == [[1]], "the instance to answer")
+        assert instance.eval("return box.cfg.memtx_memory, box.cfg.log_level") == [100 << 20, 6]
         process.terminate()
         assert process.wait(30) == 0
     finally:
@@ -304,7 +455,10 @@ def test_an_instance_runs_from_a_yaml_file(workshop, tmp_path):
         ("a: [", "YAML"),
         ("just words", "table of options"),
         ("lissten: x", 'did you mean "listen"'),
-        ("name: i1\ndata_dir: a\nname: i2", "the option name twice"),
+        ("name: i1\ndata_dir: a\nname: i2", 'line 3: the key "name" is given twice'),
+        ("name: i1\n---\npeers: [127.0.0.1:1]", "second document"),
+        ("name: i1\nadmin_password: !abc def", "single quotes"),
+        ("name: i1\nadmin_password: ${NOT_SET_ANYWHERE}", "NOT_SET_ANYWHERE is not set"),
         ("name: i1\ncluster_secret: größe", "line 2 is not in UTF-8"),
         ("name: i1\nlisten: 0.0.0.0:1\nadvertise: 127.0.0.1:1", "admin_password"),
     ],
@@ -314,6 +468,10 @@ def test_a_wrong_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
         (tmp_path / "f.yaml").write_text(text, encoding="latin-1")
     status, _, err = run("run", tmp_path / "f.yaml", cwd=tmp_path)
     assert status == 1 and word in err, err
+
+
+def test_a_folder_is_no_file_of_options(tmp_path):
+    assert run("run", tmp_path) == (1, "", f"picodata: {tmp_path}: Is a directory\n")
 
 
 def plain_environment():
@@ -383,3 +541,23 @@ def test_status_tells_what_it_can_not_know(workshop):
     wait_until(lambda: cluster[0].status()["leader"] is None, "the end of the leader's office")
     status, out, _ = run("status", address(cluster[0]))
     assert status == 3 and "known last" in out and "No answer now from i2, i3" in out, out
+
+
+def test_status_exits_with_3_while_buckets_are_not_served(workshop):
+    cluster = workshop.cluster(3).start()
+    at = address(cluster[0])
+    wait_until(lambda: all(r["buckets"] for r in cluster[0].status()["replicasets"]), "all to own buckets")
+    wait_until(lambda: sum(i["voter"] for i in cluster[0].status()["instances"]) == 3, "three voters")
+    assert run("status", at)[0] == 0
+    cluster[2].kill()
+    out = wait_until(lambda: (done := run("status", at))[0] == 3 and "no leader" not in done[1] and done[1], "status 3")
+    assert "are not served" in out and run("status", at, "--json")[0] == 3
+
+
+def test_expel_says_how_many_copies_are_left(workshop):
+    cluster = workshop.cluster(2, replication_factor=2).start()
+    cluster.wait_in_sync()
+    out = run("expel", "i2", address(cluster[0]))[1]
+    assert "a single copy of default_1, on i1" in out and "go to others" not in out, out
+    wait_until(lambda: cluster[0].status()["instances"][1]["state"] == "Expelled", "i2 to leave")
+    assert run("expel", "i2", address(cluster[0]))[:2] == (0, "i2 has left already\n")

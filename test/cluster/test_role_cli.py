@@ -1,6 +1,7 @@
 """`picodata role`, and the commands of the README and the tutorial as they stand there."""
 
 import itertools
+import json
 import re
 import subprocess
 import zlib
@@ -37,7 +38,7 @@ def test_files_may_be_as_editors_save_them(cluster, tmp_path, encoding):
     assert cluster[0].sql(f"SELECT * FROM {encoding}_counters") == []
     for wrong in ("21", '{"n":1}'):
         assert "are an array" in role("call", f"{encoding}.hello", wrong, at, status=1)
-    assert "in quotes" in role("configure", encoding, "greeting=007", at, status=1)
+    assert role("configure", encoding, "greeting=007", at) == '{"greeting":"007"}\n'
     assert "dropped" in role("drop", encoding, at)
 
 
@@ -56,6 +57,57 @@ def test_watch_deploys_at_each_save_and_outlasts_mistakes(cluster, tmp_path):
     finally:
         watcher.kill()
         watcher.wait()
+
+
+SCHEMA = """name: typed
+version: 1.10
+config:
+  key: {type: string, default: 8080}
+  strict: {type: boolean, default: True}
+  limits: {type: map}
+  token: {secret: true}
+"""
+
+
+def test_configuration_is_read_by_the_types_of_its_entries(cluster, tmp_path):
+    folder, file, at = tmp_path / "typed", tmp_path / "production.yaml", address(cluster[0])
+    folder.mkdir()
+    (folder / "role.yaml").write_text(SCHEMA)
+    (folder / "init.lua").write_text("return {functions = {config = role_config}}")
+    assert "typed 1.10: healthy" in role("deploy", folder, at, "token=1e5")
+    assert cluster[0].call("role.call", "typed.config") == {"key": "8080", "strict": True, "token": "1e5"}
+    file.write_text("key: 0123\nstrict: yes\nlimits: {a: 1}\ntoken: ${TOKEN}\n")
+    words = ["role", "configure", "typed", "--config", file, "strict=False", at]
+    assert run(*words, env={**environment(), "TOKEN": "a: b"})[0] == 0
+    wanted = {"key": "0123", "strict": False, "limits": {"a": 1}, "token": "a: b"}
+    assert cluster[0].call("role.call", "typed.config") == wanted
+    assert "TOKEN is not set" in role(*words[1:], status=1)
+    assert "space after the colon" in role("configure", "typed", "limits={a:1}", at, status=2)
+    assert json.loads(role("status", "typed", at, "--json"))["config"] == {**wanted, "token": "***"}
+    (folder / "role.yaml").write_text(SCHEMA + "  key: {type: integer}\n")
+    assert 'line 8: the key "key" is given twice' in role("deploy", folder, at, status=1)
+
+
+def test_rocks_are_deployed_and_ignored_files_are_not(cluster, tmp_path):
+    folder = tmp_path / "picky"
+    role("new", folder)
+    kept = [".rocks/share/tarantool/a.lua", "keep.log", "docs/README.md", "lib/build/a.txt", "data/a.txt"]
+    left = [
+        ".rocks/share/tarantool/rocks/manifest",
+        "README.md",
+        "lib/a.log",
+        "worker/venv/a",
+        "build/a",
+        "data/a/b.csv",
+    ]
+    for path in kept + left:
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_text("return 1")
+    with (folder / ".roleignore").open("a") as file:
+        file.write("*.log\r\n!keep.log\r\n/build/\r\ndata/**/*.csv\r\n")
+    (folder / "init.lua").write_text("return {functions = {has = function(path) return role_file(path) ~= nil end}}")
+    role("deploy", folder, address(cluster[0]))
+    assert [path for path in kept + left if cluster[0].call("role.call", "picky.has", [path])] == kept
 
 
 def test_call_prints_all_digits(cluster):

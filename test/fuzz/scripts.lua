@@ -1,10 +1,11 @@
--- Bytes that nobody would save, to what reads SQL scripts and option files in Lua: kept and changed further when they
+-- Bytes that nobody would save, to what reads SQL scripts and migrations in Lua: kept and changed further when they
 -- reach a line in a new way.
 --
 --     tarantool scripts.lua SECONDS FOLDER SEED-FILE...
 
-local cli = require('picodata.cli')
+local client = require('picodata.client')
 local clock = require('clock')
+local migration = require('picodata.migration')
 local script = require('picodata.script')
 
 local INPUT_BYTES_MAX = 300
@@ -17,7 +18,6 @@ math.randomseed(clock.time())
 
 local seconds, folder = tonumber(arg[1]), arg[2]
 local known, edges, last_line = {}, 0, 0
-local options_file = folder .. '/options.yaml'
 
 local function write(path, bytes)
     local file = assert(io.open(path, 'wb'))
@@ -61,9 +61,8 @@ local function run(bytes)
         local a, b = table.concat(whole, '\n--\n'), table.concat(pieces, '\n--\n')
         if a ~= b then error(('in one piece:\n%s\nin several:\n%s'):format(a, b), 0) end
     end
-    write(options_file, bytes)
-    attempt(cli.options, options_file)
-    attempt(cli.address, bytes)
+    attempt(function() return migration.read(script.decode(bytes)) end)
+    attempt(client.address, bytes)
 end
 
 -- Whether the bytes reach something new. Raises what they break.
@@ -83,7 +82,7 @@ local function try(bytes)
 end
 
 local MARKS = {';', "'", '"', '$$', '$a$', '--', '/*', '*/', '\n', '\r', '\\', '\\q', 'BEGIN;', 'COMMIT;', 'E\'',
-    '\239\187\191', '\255\254', '\0', ': ', '- ', '&a ', '*a', '@', '[::1]:1'}
+    '\239\187\191', '\255\254', '\0', '\n-- down\n', 'SET a = ', '@', '[::1]:1'}
 
 local function changed(bytes, other)
     local at, length = math.random(0, #bytes), math.random(0, 16)

@@ -82,7 +82,7 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
         InstanceState::Expelled => Lag::default(),
         _ => progress::lag(node, &instance.name),
     };
-    write_map_len(out, 16);
+    write_map_len(out, 17);
     text(out, "name", Some(instance.name.as_str()));
     text(out, "state", Some(instance.state.name()));
     write_str(out, "master");
@@ -102,6 +102,10 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     optional_number(out, "schema_version", schema.as_ref().map(|schema| schema.version));
     text(out, "schema_digest", schema.as_ref().map(|schema| format!("{:016x}", schema.digest)).as_deref());
     texts(out, "users_by_hand", &schema.map_or_else(Vec::new, |schema| schema.users_by_hand));
+    let labels = state.programs.labels.get(&instance.name);
+    write_str(out, "labels");
+    write_map_len(out, labels.map_or(0, |labels| labels.len()));
+    labels.into_iter().flatten().for_each(|(name, value)| text(out, name, Some(value)));
 }
 
 fn write_replicaset(state: &State, replicaset: &Replicaset, bulletin: &Bulletin, out: &mut Vec<u8>) {

@@ -1,10 +1,16 @@
-//! `picodata.start(options)`, from Lua only, `picodata.options()`: what it takes, and `picodata.help([name])`.
+//! `picodata.start(options)`, from Lua only, `picodata.options()`: what it takes, and `picodata.help([name])`. Also the
+//! reader of the YAML files from which the command line takes options.
 
 use crate::host::Call;
+use crate::host::lua::{answer_bytes, bytes_arg};
 use crate::host::setup;
 use boot::config::KEYS;
+use boot::yaml::{self, Variables};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Code, Error, Result};
+use std::ffi::c_int;
+use tlua::ffi::lua_State;
+use wire::message::decode;
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
@@ -32,4 +38,24 @@ pub fn serve_options(call: &mut Call<'_>) -> Result<()> {
 pub fn serve_help(call: &mut Call<'_>) -> Result<()> {
     let text = setup::call("help", &call.copy())?;
     call.reply(&text)
+}
+
+/// `core.read_yaml(text, how)`: the MessagePack of a YAML text. `how` is the MessagePack of the top-level keys whose
+/// values are strings, or nil if all are, and of whether `${NAME}` stands for an environment variable.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn read_yaml(l: *mut lua_State) -> c_int {
+    let read = |text: Option<&[u8]>, how: Option<&[u8]>| {
+        let (Some(Ok(text)), Some(how)) = (text.map(std::str::from_utf8), how) else {
+            return Err(Error::new(Code::Argument, "YAML has to be in UTF-8"));
+        };
+        let (strings, has_variables): (Option<Vec<String>>, bool) = decode(how)?;
+        let environment: Variables<'_> = &|name| std::env::var(name).ok();
+        let is_string =
+            |path: &[&str]| strings.as_ref().is_none_or(|keys| keys.iter().any(|key| path == [key.as_str()]));
+        Ok(yaml::parse(text, has_variables.then_some(environment))?.pack(&is_string))
+    };
+    // SAFETY: the strings are arguments 1 and 2 and stay on the stack until this function returns.
+    unsafe { answer_bytes(l, || read(bytes_arg(l, 1), bytes_arg(l, 2))) }
 }

@@ -84,7 +84,7 @@ fn check_buckets_rest(state: &State) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(Code::Conflict, "buckets could move while the instances are copied").with_hint(
-        "picodata.set_setting('balance', false), and wait until picodata.status() shows no moves; set it back afterwards",
+        "run `picodata set balance off`, wait until `picodata status` shows no moves, and set it back afterwards",
     ))
 }
 

@@ -1,0 +1,183 @@
+-- Checks the words of a command line against the table in commands.lua, and writes the help from the same table.
+
+local fio = require('fio')
+
+local arguments = {}
+
+local HELP_INDENT, HELP_WIDTH = 38, 120
+
+--- Raises an error for which the program exits with status 2.
+function arguments.refuse(message, ...)
+    error({usage = message:format(...)})
+end
+
+-- A word as it may appear in a message: without the password of an address, or the value of NAME=VALUE.
+local function quoted(word)
+    return '"' .. word:gsub('^.*@', ''):gsub('=.*', '=...') .. '"'
+end
+
+local function is_flag(word)
+    return word:find('^%-[%-%a]') ~= nil
+end
+
+-- Names have neither a colon nor an @; JSON and paths may have both.
+local function is_address(word)
+    return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not word:find('^/') and not fio.path.is_dir(word)
+end
+
+-- The field of the parsed command line that holds a flag: `dry_run` for `--dry-run`.
+local function field_of(flag)
+    return flag.field or (flag[1]:gsub('^%-+', ''):gsub('%-', '_'))
+end
+
+local function find_flag(command, name)
+    local names = {}
+    for i, flag in ipairs(command.flags or {}) do
+        if flag[1] == name then return flag end
+        names[i] = flag[1]
+    end
+    local known = #names > 0 and 'it takes ' .. table.concat(names, ', ') or 'it takes none'
+    arguments.refuse('%s has no option %s; %s', command.name, (name:gsub('^.*@', '')), known)
+end
+
+-- Reads the flag at a position, with its value. Returns the position of the next word.
+local function read_flag(command, words, at, given)
+    local name, value = words[at]:match('^(%-%-[^=]+)=(.*)$')
+    local flag = find_flag(command, name or words[at])
+    local field = field_of(flag)
+    if not flag.value then
+        if value then arguments.refuse('%s takes no value', flag[1]) end
+        given[field] = true
+        return at + 1
+    end
+    if not value then
+        at = at + 1
+        value = words[at]
+    end
+    -- SQL may begin with a comment, but no other value looks like a flag.
+    if not value or value:find('^%-%-[%w-]+$') then arguments.refuse('%s needs %s', flag[1], flag.value) end
+    if flag.repeats then
+        given[field] = given[field] or {}
+        table.insert(given[field], value)
+    elseif given[field] then
+        arguments.refuse('%s is given twice', flag[1])
+    else
+        given[field] = value
+    end
+    return at + 1
+end
+
+-- Removes the address from the words that are no flags, and returns it.
+local function take_address(command, words)
+    local slots = command.arguments or {}
+    for at = #words, 1, -1 do
+        if is_address(words[at]) then return table.remove(words, at) end
+    end
+    local last, slot = words[#words], slots[#words]
+    local is_port = last and last:find('^%d+$') and (not slot or slot.is_no_number)
+    if is_port or #words > #slots and command.takes_host_alone then return table.remove(words) end
+end
+
+local function assign_arguments(command, words, given)
+    local slots = command.arguments or {}
+    if #words > #slots then
+        local last = slots[#slots]
+        local hint = last and last.is_list and 'separate names with commas, without spaces'
+            or 'usage: ' .. arguments.synopsis(command)
+        arguments.refuse('%s does not take %s; %s', command.name, quoted(words[#slots + 1]), hint)
+    end
+    for at, slot in ipairs(slots) do
+        if not words[at] and slot.needed then arguments.refuse('%s needs %s', command.name, slot.needed) end
+        given[slot.field] = words[at] and slot.is_list and words[at]:split(',') or words[at]
+    end
+end
+
+--- The command that the words begin with, and the words after its name.
+function arguments.find_command(commands, words)
+    local found, length = nil, 0
+    for _, command in ipairs(commands) do
+        for _, name in ipairs({command.name, command.alias}) do
+            local count = #name:split(' ')
+            if count > length and count <= #words and table.concat(words, ' ', 1, count) == name then
+                found, length = command, count
+            end
+        end
+    end
+    return found, {unpack(words, length + 1)}
+end
+
+--- The arguments and flags of a command by their fields, with `address`, and NAME=VALUE words in `assignments`.
+-- Returns nil when the words ask for help. Refuses every word that the command does not take.
+function arguments.parse(command, words)
+    local given, plain, at, takes_flags = {assignments = {}}, {}, 1, true
+    while words[at] do
+        local word = words[at]
+        local name, value = word:match('^([%w_.-]+)=(.*)$')
+        if takes_flags and (word == '--help' or word == '-h') then
+            return nil
+        elseif takes_flags and word ~= '--' and is_flag(word) then
+            at = read_flag(command, words, at, given)
+        else
+            if takes_flags and word == '--' then
+                takes_flags = false
+            elseif name and command.takes_assignments then
+                if given.assignments[name] then arguments.refuse('%s is given twice', name) end
+                given.assignments[name] = value
+            else
+                table.insert(plain, word)
+            end
+            at = at + 1
+        end
+    end
+    given.address = command.connects and take_address(command, plain) or nil
+    assign_arguments(command, plain, given)
+    return given
+end
+
+-- Help ----------------------------------------------------------------------------------------------------------------
+
+local function flag_text(flag)
+    return flag[1] .. (flag.value and ' ' .. flag.value or '')
+end
+
+--- How a command is written, in one line.
+function arguments.synopsis(command)
+    local parts = {'picodata', command.name}
+    for _, slot in ipairs(command.arguments or {}) do
+        table.insert(parts, slot.needed and slot[1] or '[' .. slot[1] .. ']')
+    end
+    if command.takes_assignments then table.insert(parts, '[NAME=VALUE ...]') end
+    if command.connects then table.insert(parts, '[ADDRESS]') end
+    for _, flag in ipairs(command.flags or {}) do table.insert(parts, '[' .. flag_text(flag) .. ']') end
+    return table.concat(parts, ' ')
+end
+
+-- A term with its description in a second column.
+local function entry(term, description)
+    local lines, line = {}, term
+    if #term >= HELP_INDENT - 1 then lines, line = {term}, '' end
+    line = line .. (' '):rep(HELP_INDENT - 1 - #line)
+    for word in description:gmatch('%S+') do
+        if #line + 1 + #word > HELP_WIDTH then
+            table.insert(lines, line)
+            line = (' '):rep(HELP_INDENT - 1)
+        end
+        line = line .. ' ' .. word
+    end
+    table.insert(lines, line)
+    return table.concat(lines, '\n')
+end
+
+--- The help for a list of commands; `with_flags` describes each flag too.
+function arguments.help(commands, with_flags)
+    local lines = {}
+    for _, command in ipairs(commands) do
+        table.insert(lines, entry(arguments.synopsis(command), command.summary))
+        for _, flag in ipairs(with_flags and command.flags or {}) do
+            table.insert(lines, entry('    ' .. flag_text(flag), flag.help))
+        end
+    end
+    return table.concat(lines, '\n')
+end
+
+return arguments

@@ -1,0 +1,90 @@
+-- Connections of the command line to a running instance.
+
+local net_box = require('net.box')
+
+local client = {}
+
+local CONNECT_TIMEOUT_S = 5
+local DEFAULT_HOST, DEFAULT_PORT = '127.0.0.1', '3301'
+
+--- Reads an address: `{host=, port=, user=, password=}`. Raises what is wrong with it, without its password.
+function client.address(text)
+    local userinfo, place = text:match('^(.*)@([^@]*)$')
+    place = place or text
+    local user, password = (userinfo or 'admin'):match('^([^:]*):?(.*)$')
+    if password == '' then password = os.getenv('PICODATA_PASSWORD') end
+    local host, port = place:match('^()(%d+)$')
+    if host then host = '' else host, port = place:match('^%[([%x:.]+)%]:?(%d*)$') end
+    if not host then host, port = place:match('^([^:]*):?(%d*)$') end
+    if not host then error(('"%s" is not an address; write HOST:PORT'):format(place), 0) end
+    return {
+        host = host ~= '' and host or DEFAULT_HOST, port = port ~= '' and port or DEFAULT_PORT,
+        user = user, password = password,
+    }
+end
+
+-- The advice for a connection that failed. Only an instance that sent its greeting can have refused the password.
+local function hint(connection, address, reason)
+    if not connection.peer_uuid and not reason:find('credentials') and not reason:find('[Uu]ser') then
+        return '; check the address, and that the instance runs'
+    elseif not address.password then
+        return '; no password was given: write USER:PASSWORD@HOST:PORT, or set PICODATA_PASSWORD'
+    end
+    return reason:find('credentials') and '; check the user and the password' or ''
+end
+
+--- A connection to an instance. Raises a message that names the address when there is none.
+function client.connect(text)
+    local address = client.address(text or '')
+    local options = {user = address.user, password = address.password, connect_timeout = CONNECT_TIMEOUT_S}
+    local connection = net_box.connect(address.host, address.port, options)
+    if not connection:is_connected() then
+        local reason = tostring(connection.error or 'no answer')
+        local advice = hint(connection, address, reason)
+        error(('no connection to %s:%s: %s%s'):format(address.host, address.port, reason, advice), 0)
+    end
+    return connection
+end
+
+--- What an instance knows of the cluster. Without a leader that is old, so `silent` names the instances that do not
+-- answer now.
+function client.status(connection)
+    local status = connection:call('picodata.status')
+    if status.leader == nil then
+        local answers = {}
+        for _, instance in ipairs(connection:call('picodata.queries').instances) do
+            answers[instance.name] = not instance.error
+        end
+        status.silent = {}
+        for _, instance in ipairs(status.instances) do
+            if instance.state ~= 'Expelled' and not answers[instance.name] then
+                table.insert(status.silent, instance.name)
+            end
+        end
+    end
+    return status
+end
+
+--- The options that the console needs to run statements on the instance at an address.
+function client.session(address)
+    local connection = client.connect(address)
+    -- The session's number, by which the instance knows its statements.
+    local number = connection:call('picodata.queries').session
+    local function cancel()
+        local other = client.connect(address)
+        local name = other:call('picodata.status').name
+        for _, query in ipairs(other:call('picodata.queries').queries) do
+            if query.instance == name and query.session == number then
+                return other:call('picodata.cancel', {query.id})
+            end
+        end
+        error('the statement can not be cancelled', 0)
+    end
+    return {
+        execute = function(...) return connection:call('picodata.sql', {...}) end,
+        status = function() return client.status(connection) end,
+        cancel = cancel,
+    }
+end
+
+return client

@@ -1,0 +1,185 @@
+-- Prints results as tables, CSV or JSON. Only a table on a terminal is shortened: pipes and files get every row,
+-- character and digit.
+
+local ffi = require('ffi')
+local json = require('picodata.json')
+local terminal = require('picodata.terminal')
+
+local output = {}
+
+local TERMINAL_CELL_CHARS_MAX, TERMINAL_ROWS_MAX = 60, 1000
+--- A longer cell does not widen its column: one large value would otherwise add its length to every row.
+local COLUMN_CHARS_MAX = 200
+local ESCAPES = {['\n'] = '\\n', ['\r'] = '\\r', ['\t'] = '\\t'}
+
+--- Prints a line. Raises when it can not be written, so that an export to a full disk does not succeed.
+function output.line(text)
+    local is_written, reason = io.stdout:write(text, '\n')
+    if is_written then is_written, reason = io.stdout:flush() end
+    if not is_written then error('the output can not be written: ' .. reason, 0) end
+end
+
+--- Prints a value as one line of JSON.
+function output.json(value)
+    output.line(json.encode(value))
+end
+
+-- Values --------------------------------------------------------------------------------------------------------------
+
+local function is_long_integer(value)
+    return ffi.istype('int64_t', value) or ffi.istype('uint64_t', value)
+end
+
+local function is_finite(number)
+    return number - number == 0
+end
+
+-- A REAL arrives as the double of the same value, whose digits beyond the ninth are noise.
+local function real_text(number)
+    for digits = 6, 8 do
+        local text = ('%.' .. digits .. 'g'):format(number)
+        if tonumber(ffi.new('float', tonumber(text))) == number then return text end
+    end
+    return ('%.9g'):format(number)
+end
+
+local function number_text(number, sql_type)
+    if number ~= number then return 'NaN' end
+    if not is_finite(number) then return number > 0 and 'Infinity' or '-Infinity' end
+    if number % 1 == 0 and math.abs(number) <= 2 ^ 53 then return ('%.0f'):format(number) end
+    return sql_type == 'real' and real_text(number) or json.number_text(number)
+end
+
+-- A value that is not NULL, written so that SQL reads it back as the same value.
+local function text_of(value, sql_type)
+    if type(value) == 'table' then return json.encode(value) end
+    if type(value) == 'number' then return number_text(value, sql_type) end
+    if sql_type == 'varbinary' then return '\\x' .. tostring(value):hex() end
+    return is_long_integer(value) and tostring(value):match('^-?%d+') or tostring(value)
+end
+
+local function is_number(value)
+    return type(value) == 'number' or is_long_integer(value)
+        or type(value) == 'cdata' and tonumber(tostring(value)) ~= nil
+end
+
+-- Tables --------------------------------------------------------------------------------------------------------------
+
+local function utf8_length(text)
+    local _, continuation = text:gsub('[\128-\191]', '')
+    return #text - continuation
+end
+
+local function utf8_cut(text, chars_max)
+    if utf8_length(text) <= chars_max then return text end
+    local cut, chars = 1, 0
+    while chars < chars_max - 1 do
+        cut = text:match('^.[\128-\191]*()', cut)
+        chars = chars + 1
+    end
+    return text:sub(1, cut - 1) .. '…'
+end
+
+local function escape(character)
+    return ESCAPES[character] or ('\\x%02X'):format(character:byte())
+end
+
+local function count_of(rows)
+    return ('%d %s'):format(rows, rows == 1 and 'row' or 'rows')
+end
+
+local function table_text(metadata, rows, is_shortened)
+    local widths, right, cells, names, rules = {}, {}, {}, {}, {}
+    for i, column in ipairs(metadata) do
+        widths[i], right[i], names[i] = utf8_length(column.name), true, column.name
+    end
+    for r = 1, is_shortened and math.min(#rows, TERMINAL_ROWS_MAX) or #rows do
+        cells[r] = {}
+        for i, column in ipairs(metadata) do
+            local value = rows[r][i]
+            local text = value == nil and 'NULL' or text_of(value, column.type):gsub('%c', escape)
+            if is_shortened and #metadata > 1 then text = utf8_cut(text, TERMINAL_CELL_CHARS_MAX) end
+            cells[r][i] = text
+            widths[i] = math.max(widths[i], math.min(utf8_length(text), COLUMN_CHARS_MAX))
+            if value ~= nil and not is_number(value) then right[i] = false end
+        end
+    end
+    local function line(texts)
+        local padded = {}
+        for i, text in ipairs(texts) do
+            local space = (' '):rep(widths[i] - utf8_length(text))
+            padded[i] = right[i] and space .. text or i < #texts and text .. space or text
+        end
+        local text = ' ' .. table.concat(padded, ' | ')
+        return texts[#texts] == '' and text:rstrip() or text
+    end
+    for i, width in ipairs(widths) do rules[i] = ('-'):rep(width + 2) end
+    local out = {line(names), table.concat(rules, '+')}
+    for _, row in ipairs(cells) do table.insert(out, line(row)) end
+    local hidden = #rows > #cells and (', the first %d shown'):format(#cells) or ''
+    table.insert(out, ('(%s%s)'):format(count_of(#rows), hidden))
+    return table.concat(out, '\n')
+end
+
+--- Prints rows as a table under these column names, never shortened.
+function output.rows(rows, columns)
+    local metadata = {}
+    for i, name in ipairs(columns) do metadata[i] = {name = name} end
+    output.line(table_text(metadata, rows, false))
+end
+
+-- Results of statements -----------------------------------------------------------------------------------------------
+
+local function warnings_text(result)
+    return 'warning: ' .. table.concat(result.warnings, '\nwarning: ')
+end
+
+local function print_table(result)
+    if result.warnings then return output.line(warnings_text(result)) end
+    if result.row_count then return output.line(count_of(result.row_count)) end
+    output.line(table_text(result.metadata or {}, result.rows or {}, terminal.is_terminal(1)))
+end
+
+-- NULL is an empty field, so an empty text is quoted.
+local function csv_field(text)
+    return (text == '' or text:find('[",\r\n]')) and '"' .. text:gsub('"', '""') .. '"' or text
+end
+
+local function print_csv(result)
+    if result.warnings then io.stderr:write(warnings_text(result), '\n') end
+    if not result.metadata then return end
+    local fields = {}
+    for i, column in ipairs(result.metadata) do fields[i] = csv_field(column.name) end
+    local lines = {table.concat(fields, ',')}
+    for _, row in ipairs(result.rows) do
+        for i, column in ipairs(result.metadata) do
+            fields[i] = row[i] == nil and '' or csv_field(text_of(row[i], column.type))
+        end
+        table.insert(lines, table.concat(fields, ','))
+    end
+    output.line(table.concat(lines, '\n'))
+end
+
+-- Replaces the values that JSON has no type for with their text.
+local function prepare_json(result)
+    for _, inner in ipairs(result.results or {}) do prepare_json(inner) end
+    for _, row in ipairs(result.rows or {}) do
+        for i, column in ipairs(result.metadata) do
+            local value = row[i]
+            local is_native = value == nil or is_long_integer(value)
+                or column.type ~= 'varbinary' and type(value) ~= 'cdata'
+                and (type(value) ~= 'number' or is_finite(value))
+            if not is_native then row[i] = text_of(value, column.type) end
+        end
+    end
+    return result
+end
+
+local PRINTERS = {table = print_table, csv = print_csv, json = function(result) output.json(prepare_json(result)) end}
+
+--- Prints the result of `picodata.sql` as 'table' (the default), 'csv' or 'json'.
+function output.result(result, format)
+    PRINTERS[format or 'table'](result)
+end
+
+return output

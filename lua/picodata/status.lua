@@ -1,0 +1,92 @@
+-- The status of the cluster as `picodata status` and the prompt's `\s` print it, and whether it is healthy.
+
+local output = require('picodata.output')
+
+local report = {}
+
+local MIB, GIB = 2 ^ 20, 2 ^ 30
+
+local function share(part, whole)
+    part, whole = tonumber(part), tonumber(whole)
+    if not part or not whole or whole == 0 then return '-' end
+    if whole >= 2 * GIB then return ('%.1f of %.1f GiB'):format(part / GIB, whole / GIB) end
+    return (whole < 10 * MIB and '%.1f of %.1f MiB' or '%.0f of %.0f MiB'):format(part / MIB, whole / MIB)
+end
+
+local function duration(seconds)
+    if seconds == nil then return '-' end
+    if seconds < 120 then return ('%d s'):format(seconds) end
+    return seconds < 7200 and ('%.0f min'):format(seconds / 60) or ('%.0f h'):format(seconds / 3600)
+end
+
+-- A line for each replicaset whose buckets are not served.
+local function unserved(status)
+    local states, lines, buckets = {}, {}, 0
+    for _, instance in ipairs(status.instances) do states[instance.name] = instance.state end
+    for _, r in ipairs(status.replicasets) do
+        buckets = buckets + r.buckets
+        if r.buckets > 0 and (r.master == nil or states[r.master] ~= 'Online') then
+            local why = r.master == nil and 'it has no master' or ('its master %s is not online'):format(r.master)
+            table.insert(lines, ('The %d buckets of %s are not served: %s'):format(r.buckets, r.name, why))
+        end
+    end
+    if buckets == 0 then table.insert(lines, 'No buckets are served: no replicaset owns any yet') end
+    return lines
+end
+
+--- Whether `picodata status` exits with 0.
+function report.is_healthy(status)
+    for _, instance in ipairs(status.instances) do
+        if instance.raft_error ~= nil then return false end
+    end
+    return status.leader ~= nil and #(status.differs or {}) == 0 and #unserved(status) == 0
+end
+
+--- Prints the result of `client.status`.
+function report.print(status)
+    output.line(('cluster %s, leader %s, catalog version %s'):format(status.cluster,
+        status.leader ~= nil and status.leader or '-',
+        status.catalog_version))
+    if status.leader == nil then
+        output.line('There is no leader: no majority of the voters answers. What stands here is what was known last.')
+    end
+    if status.silent and #status.silent > 0 then
+        output.line('No answer now from ' .. table.concat(status.silent, ', '))
+    end
+    for _, i in ipairs(status.instances) do
+        if i.raft_error ~= nil then
+            local entries = i.log_behind or 0
+            local how = entries > 0 and ("does not follow the cluster's log, %s entries behind"):format(entries)
+            output.line(('%s %s: %s'):format(i.name, how or 'is blocked', i.raft_error))
+        end
+    end
+    for _, line in ipairs(unserved(status)) do output.line(line) end
+    for _, what in ipairs(status.differs or {}) do
+        output.line('The schema differs on ' .. what)
+    end
+    local rows = {}
+    for _, i in ipairs(status.instances) do
+        local state = i.state .. (i.leaving and ', leaving' or '')
+        table.insert(rows, {i.name, state, i.master and 'master' or 'replica', i.replicaset, i.tier, i.address})
+    end
+    output.rows(rows, {'instance', 'state', 'role', 'replicaset', 'tier', 'address'})
+    rows = {}
+    for _, r in ipairs(status.replicasets) do
+        local in_sync = table.concat(r.in_sync or {}, ' ')
+        table.insert(rows, {r.name, r.master, in_sync, share(r.memory_used, r.memory), r.buckets})
+    end
+    output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'buckets'})
+    rows = {}
+    for _, w in ipairs(status.work or {}) do
+        table.insert(rows, {w.name, share(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
+    end
+    if #rows > 0 then output.rows(rows, {'work', 'done', 'ends in', 'why'}) end
+    rows = {}
+    for _, m in ipairs(status.moves or {}) do
+        local buckets = ('%d-%d'):format(m.first_bucket, m.last_bucket)
+        table.insert(rows, {m.id, m.from, m.to, buckets, m.phase, m.trouble ~= nil and m.trouble or ''})
+    end
+    if #rows > 0 then output.rows(rows, {'move', 'from', 'to', 'buckets', 'phase', 'trouble'}) end
+end
+
+return report

@@ -332,7 +332,7 @@ impl Engine {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let logical = unnest::unnest(logical.clone()).map_err(translate)?;
         let plan = self.session.physical(&logical).await?;
-        place::place(plan, &*running.site.schema, options).map_err(translate)
+        self.session.checked(place::place(plan, &*running.site.schema, options).map_err(translate)?)
     }
 
     /// The plan to be run: its joins end when the query does, and what it copies comes in portions.

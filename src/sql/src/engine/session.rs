@@ -8,20 +8,20 @@ use crate::engine::functions::{aggregates, scalars};
 use crate::engine::limits::bounds::{bounded, check_columns, check_constants, while_folding, while_planning};
 use crate::engine::limits::counted::Made;
 use crate::engine::limits::memory::QueryPool;
-use crate::engine::place::WindowsInOrder;
 use crate::engine::plan::branches::BranchesStay;
 use crate::engine::plan::dates;
 use crate::engine::plan::dependencies::{self, PutApart};
 use crate::engine::plan::filters::PushedInOrder;
 use crate::engine::plan::guards;
-use crate::engine::plan::hiding::HideConstants;
 use crate::engine::plan::join_keys;
 use crate::engine::plan::join_order::KeepsConditions;
+use crate::engine::plan::limits::StopAtLimits;
 use crate::engine::plan::meaning;
-use crate::engine::plan::offsets::OffsetsFirst;
-use crate::engine::plan::one_way;
-use crate::engine::plan::orders;
+use crate::engine::plan::ordered;
+use crate::engine::plan::partitions::OnePartition;
 use crate::engine::plan::simplify::SimplifiedRightly;
+use crate::engine::plan::sort_keys::KeepsSortKeys;
+use crate::engine::plan::sorts::PlanSorts;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{is_aggregate_by_spelling, respell};
 use crate::engine::run::provider::Names;
@@ -36,7 +36,11 @@ use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
+use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
+use datafusion::physical_optimizer::join_selection::JoinSelection;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
@@ -64,8 +68,6 @@ fn config() -> SessionConfig {
     options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
-    // Else a sort above UNION ALL goes to its inputs, and columns that are equal in one of them get lost.
-    options.optimizer.repartition_sorts = false;
     // Of a CASE, the logical plan knows more often than the physical one that it is never NULL; that is no contradiction.
     options.execution.skip_physical_aggregate_schema_check = true;
     options.sql_parser.parse_float_as_decimal = true;
@@ -96,35 +98,27 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             "push_down_filter" => Arc::new(PushedInOrder(rule)),
             "simplify_expressions" => Arc::new(SimplifiedRightly(rule)),
             "eliminate_cross_join" => Arc::new(KeepsConditions(rule)),
+            "eliminate_duplicated_expr" => Arc::new(KeepsSortKeys(rule)),
             _ => rule,
         });
     }
     rules
 }
 
-/// The engine's rules, and ours before them and before its check, without those that take columns for others of the same name:
-///
-/// - the rule that pushes filters down once more, in the physical plan. The logical plan has its filters where they belong;
-/// - the second of the two rules that push projections down: it moves one below a filter that has had its columns cut by the
-///   first, as if the filter had all of them still.
+/// Of DataFusion's physical rules only those run that a plan needs; the logical plan has its filters and limits where they
+/// belong. The others gave wrong results, or serve partitioned and sorted files. Projections are pushed down once: a second
+/// pass mistakes the columns of a filter that the first has cut.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> =
-        vec![Arc::new(HideConstants), Arc::new(OffsetsFirst)];
-    for rule in PhysicalOptimizer::new().rules {
-        let is_again = rule.name() == "ProjectionPushdown" && rules.iter().any(|other| other.name() == rule.name());
-        if is_again || rule.name().starts_with("FilterPushdown") {
-            continue;
-        }
-        if rule.name() == "SanityCheckPlan" {
-            rules.push(Arc::new(WindowsInOrder));
-        }
-        let is_cooperative = rule.name() == "EnsureCooperative";
-        rules.push(if rule.name() == "ProjectionPushdown" { Arc::new(BranchesStay(rule)) } else { rule });
-        if is_cooperative {
-            rules.push(Arc::new(YieldsApart));
-        }
-    }
-    rules
+    vec![
+        Arc::new(JoinSelection::new()),
+        Arc::new(CombinePartialFinalAggregate::new()),
+        Arc::new(PlanSorts),
+        Arc::new(BranchesStay(Arc::new(ProjectionPushdown::new()))),
+        Arc::new(OnePartition),
+        Arc::new(StopAtLimits),
+        Arc::new(EnsureCooperative::new()),
+        Arc::new(YieldsApart),
+    ]
 }
 
 fn parser_options() -> ParserOptions {
@@ -200,12 +194,17 @@ impl Session {
     /// The optimised plan, for one site.
     pub async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         let optimised = while_folding(|| self.state.optimize(plan)).and_then(dependencies::together);
-        let optimised = optimised.and_then(orders::without_repeats).and_then(dates::compared_as_dates);
+        let optimised = optimised.and_then(ordered::without_input_order).and_then(dates::compared_as_dates);
         let optimised = optimised.and_then(join_keys::as_columns);
-        let plan = optimised.and_then(guards::computed_last).and_then(one_way::hidden).map_err(translate)?;
+        let plan = optimised.and_then(guards::computed_last).map_err(translate)?;
         check_constants(&plan, BATCH_ROWS).map_err(translate)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         while_planning(planned).await.map_err(translate)
+    }
+
+    /// The plan, if every node gets its rows in the order and partitions that it needs.
+    pub fn checked(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+        SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(translate)
     }
 
     /// What a plan runs in, at a site, within its share of the instance's memory.

@@ -19,7 +19,9 @@ use datafusion::arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type,
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::functions_nested::expr_fn::array_element;
+use datafusion::logical_expr::GetFieldAccess;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
 use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
 use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Expr, ExprSchemable, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
@@ -474,6 +476,22 @@ fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &D
 pub struct Operators;
 
 impl ExprPlanner for Operators {
+    /// An element of `array_agg` is one of an array like any other. DataFusion would make it `nth_value`, which ignores DISTINCT
+    /// and counts negative positions from the end.
+    fn plan_field_access(
+        &self,
+        access: RawFieldAccessExpr,
+        _: &DFSchema,
+    ) -> DfResult<PlannerResult<RawFieldAccessExpr>> {
+        Ok(match access {
+            RawFieldAccessExpr {
+                expr: list @ Expr::AggregateFunction(_),
+                field_access: GetFieldAccess::ListIndex { key },
+            } => PlannerResult::Planned(array_element(list, *key)),
+            access => PlannerResult::Original(access),
+        })
+    }
+
     fn plan_binary_op(&self, mut expr: RawBinaryExpr, schema: &DFSchema) -> DfResult<PlannerResult<RawBinaryExpr>> {
         if Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || shift_of(&expr.op).is_some() {
             (expr.left, expr.right) = (narrowed(expr.left), narrowed(expr.right));

@@ -26,6 +26,7 @@ pub mod ranks;
 mod regex;
 mod rows;
 pub mod series;
+mod sliding;
 pub mod sorted;
 mod sums;
 pub mod templates;
@@ -37,7 +38,6 @@ pub mod zones;
 use crate::engine::errors::wrap;
 use crate::engine::limits::bounds::{Texts, check as check_bounds};
 use crate::engine::limits::counted;
-use crate::engine::plan::one_way;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -192,9 +192,15 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         templates::functions(),
         rows::functions(),
         sorted::functions(),
-        one_way::functions(),
+        vec![one_way()],
     ]
     .concat()
+}
+
+/// A condition as it is. Fragments from instances of earlier builds call it during an upgrade.
+fn one_way() -> Arc<ScalarUDF> {
+    let coerce = |types: &[DataType]| if types.len() == 1 { Ok(types.to_vec()) } else { wrong_types("one_way") };
+    Function::new("one_way", coerce, |_| Ok(nullable(DataType::Boolean)), |args, _| Ok(args[0].clone())).udf()
 }
 
 /// Whether a scalar function is one of ours.
@@ -206,7 +212,7 @@ pub fn is_ours(name: &str) -> bool {
 
 /// All aggregates, for the session to know.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
-    [sums::functions(), floating::functions(), windowed::functions()].concat()
+    [sums::functions(), floating::functions(), sliding::functions(), windowed::functions()].concat()
 }
 
 /// Calls one of `scalars`; the engine's own error when there is none of the name.

@@ -1,8 +1,7 @@
 //! Aggregates over rows at the storages: whole there when every group lies at one storage, else split in two.
 
 use crate::engine::place::keys::{self, Key};
-use crate::engine::place::{Place, Placed, Placer, Spread, single};
-use crate::engine::plan::hiding::HidingExec;
+use crate::engine::place::{Place, Placed, Placer, Spread};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
@@ -27,14 +26,10 @@ impl Placer<'_> {
             return Ok(Placed::router(with_mode(node, *node.mode(), gathered)?));
         }
         if let Some(keys) = grouped_keys(node, &spread.keys) {
-            let plan = with_mode(node, AggregateMode::Single, single(input))?;
+            let plan = with_mode(node, AggregateMode::Single, input)?;
             return Ok(Placed { plan, place: Place::Storages(Spread { keys, ..spread }) });
         }
-        let mut partial = with_mode(node, AggregateMode::Partial, single(input))?;
-        if !node.group_expr().is_single() {
-            // A key that is a constant is so in some of the sets only.
-            partial = Arc::new(HidingExec::new(partial));
-        }
+        let partial = with_mode(node, AggregateMode::Partial, input)?;
         let gathered = self.gather(partial, spread)?;
         let last = AggregateExec::try_new(
             AggregateMode::Final,
@@ -49,8 +44,7 @@ impl Placer<'_> {
     }
 }
 
-/// The node in another mode. Hints to stop early after a number of groups are left out: they hold for the whole input
-/// only, and the LIMIT they came from is still above.
+/// The node in another mode.
 fn with_mode(
     node: &AggregateExec,
     mode: AggregateMode,

@@ -3,12 +3,13 @@
 use crate::engine::errors::wrap;
 use crate::engine::place::keys::{self, Key};
 use crate::engine::place::{Place, Placed, Placer, Spread, rebuild};
+use crate::engine::plan::partitions::coalesced;
 use crate::engine::run::gather::ShippedExec;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result as DfResult;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use model::Error;
 use std::sync::Arc;
 
@@ -138,13 +139,11 @@ impl Placer<'_> {
         let Placed { plan: stays, place: Place::Storages(mut spread) } = stays else {
             return Err(wrap(Error::internal("a side that is to stay at the storages is not there")));
         };
-        // In one stream: the order of several is not that of what is sent.
-        let goes = crate::engine::place::single(self.at_router(goes)?);
+        let goes = coalesced(self.at_router(goes)?);
         let id = self.shipped;
         self.shipped += 1;
         let rows = size(&goes).map(|(rows, _)| rows);
-        let sent = ShippedExec::new(id, goes.schema(), rows).in_order(goes.output_ordering().cloned());
-        let sent: Arc<dyn ExecutionPlan> = Arc::new(sent);
+        let sent: Arc<dyn ExecutionPlan> = Arc::new(ShippedExec::new(id, goes.schema(), rows));
         spread.shipped.push((id, goes));
         spread.keys = join.keys_of(side, &spread.keys, left_columns);
         let inputs = if side == JoinSide::Left { vec![stays, sent] } else { vec![sent, stays] };

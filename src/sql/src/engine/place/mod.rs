@@ -19,19 +19,17 @@
 mod aggregate;
 mod join;
 mod keys;
-mod windows;
-
-pub use windows::WindowsInOrder;
+mod order;
 
 use crate::cluster::{BucketRange, Schema};
-use crate::engine::plan::hiding::HidingExec;
+use crate::engine::plan::partitions::coalesced;
+use crate::engine::plan::sorts::window_functions;
 use crate::engine::run::gather::{GatherExec, Target};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::buffer::BufferExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::empty::EmptyExec;
@@ -39,16 +37,10 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::sorts::partial_sort::PartialSortExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{
-    ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions,
-};
+use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use generics::Tree;
 use keys::Key;
 use model::{Distribution, Table};
@@ -70,7 +62,7 @@ pub fn place(
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
     let mut placer = Placer { schema, options, shipped: 0 };
     let placed = placer.place(yielding(plan)?)?;
-    placer.at_router(placed)
+    order::finish(placer.at_router(placed)?)
 }
 
 /// The plan with joins that yield now and then. The engine sees to it that leaves do; a join makes many rows of the few
@@ -139,7 +131,7 @@ impl Placer<'_> {
             return together(plan, children);
         }
         if plan.is::<UnionExec>() {
-            return self.union(&plan, children);
+            return self.union(children);
         }
         if join::is_join(&*plan) {
             return self.join(plan, children);
@@ -170,7 +162,7 @@ impl Placer<'_> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let keys = keys::through_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
-            if order_length(&projected) == order_length(&input) {
+            if order::to_keep(&*projected).is_some() || order::to_keep(&*input).is_none() {
                 // Row by row: the only node that may stand above a cut.
                 return Ok(Placed { plan: projected, place: Place::Storages(Spread { keys, ..spread }) });
             }
@@ -178,7 +170,8 @@ impl Placer<'_> {
             let gathered = self.gather(input, spread)?;
             return Ok(Placed::router(rebuild(plan, vec![gathered])?));
         }
-        if spread.limit.is_some() {
+        // A filter may cut off columns too; it is rarely above a sort.
+        if spread.limit.is_some() || (plan.is::<FilterExec>() && order::to_keep(&*input).is_some()) {
             let gathered = self.gather(input, spread)?;
             return Ok(Placed::router(rebuild(plan, vec![gathered])?));
         }
@@ -211,7 +204,7 @@ impl Placer<'_> {
     ) -> DfResult<Placed> {
         let mut input = input;
         if let Some(rows) = fetch.and_then(|fetch| fetch.checked_add(skip)) {
-            input = Arc::new(LocalLimitExec::new(single(input), rows));
+            input = Arc::new(LocalLimitExec::new(input, rows));
             spread.limit = Some(rows);
         }
         let gathered = self.gather(input, spread)?;
@@ -219,20 +212,13 @@ impl Placer<'_> {
     }
 
     /// UNION ALL: what is spread over the storages is united there. The rest must not come from each of them.
-    fn union(&mut self, plan: &Arc<dyn ExecutionPlan>, children: Vec<Placed>) -> DfResult<Placed> {
-        let is_ordered = plan.output_ordering().is_some();
+    fn union(&mut self, children: Vec<Placed>) -> DfResult<Placed> {
         let (mut spread, mut rest) = (Vec::new(), Vec::new());
         for child in children {
             match child.place {
                 Place::Storages(place) if place.limit.is_none() => spread.push((child.plan, place)),
                 place => rest.push(Placed { plan: child.plan, place }),
             }
-        }
-        if is_ordered && !rest.is_empty() {
-            // The reader merges its inputs, each of which has to stay in order.
-            let spread = spread.into_iter().map(|(plan, place)| Placed { plan, place: Place::Storages(place) });
-            let inputs = spread.chain(rest).map(|child| self.at_router(child)).collect::<DfResult<Vec<_>>>()?;
-            return Ok(Placed::router(unite(inputs)?));
         }
         let (plans, places): (Vec<_>, Vec<_>) = spread.into_iter().unzip();
         let Some(place) = places.into_iter().reduce(keys::in_common) else {
@@ -259,8 +245,8 @@ impl Placer<'_> {
 
     /// Puts the boundary above a subplan.
     fn gather(&self, plan: Arc<dyn ExecutionPlan>, spread: Spread) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let plan = single(plan);
-        let order = plan.output_ordering().cloned();
+        let plan = coalesced(plan);
+        let order = order::to_keep(&*plan);
         let targets = self.targets(&plan)?;
         Ok(Arc::new(GatherExec::new(plan, targets, order, spread.limit, spread.shipped)))
     }
@@ -327,16 +313,14 @@ fn together(plan: Arc<dyn ExecutionPlan>, children: Vec<Placed>) -> DfResult<Pla
 /// Whether a node gives the same rows on every instance from the same rows: not when it cuts or numbers rows whose
 /// order is not fixed, nor when it calls random functions.
 fn answers_the_same(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
-    let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
     let is_known = plan.is::<FilterExec>()
         || plan.is::<ProjectionExec>()
         || plan.is::<AggregateExec>()
         || plan.is::<UnionExec>()
-        || is_window
         || is_pipe(&**plan)
-        || is_sort(&**plan)
+        || plan.is::<SortExec>()
         || join::is_join(&**plan);
-    if !is_known || is_window || limit_of(&**plan).is_some() || plan.fetch().is_some() {
+    if !is_known || limit_of(&**plan).is_some() || plan.fetch().is_some() {
         return Ok(false);
     }
     let mut volatile = false;
@@ -352,15 +336,11 @@ fn stays(plan: &dyn ExecutionPlan, keys: &[Key]) -> Option<Vec<Key>> {
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         return Some(keys::through_columns(keys, filter.projection().as_deref()));
     }
-    if is_pipe(plan) || is_sort(plan) {
+    if is_pipe(plan) || plan.is::<SortExec>() {
         return Some(keys.to_vec());
     }
-    if let Some(window) = plan.downcast_ref::<WindowAggExec>() {
-        let whole = window.window_expr().iter().all(|expr| keys::cover(keys, expr.partition_by()));
-        return whole.then(|| keys.to_vec());
-    }
-    if let Some(window) = plan.downcast_ref::<BoundedWindowAggExec>() {
-        let whole = window.window_expr().iter().all(|expr| keys::cover(keys, expr.partition_by()));
+    if let Some(functions) = window_functions(plan) {
+        let whole = functions.iter().all(|function| keys::cover(keys, function.partition_by()));
         return whole.then(|| keys.to_vec());
     }
     plan.is::<UnnestExec>().then(Vec::new)
@@ -368,15 +348,7 @@ fn stays(plan: &dyn ExecutionPlan, keys: &[Key]) -> Option<Vec<Key>> {
 
 /// Nodes that pass rows on as they are.
 fn is_pipe(plan: &dyn ExecutionPlan) -> bool {
-    plan.is::<CooperativeExec>()
-        || plan.is::<HidingExec>()
-        || plan.is::<CoalescePartitionsExec>()
-        || plan.is::<RepartitionExec>()
-        || plan.is::<BufferExec>()
-}
-
-fn is_sort(plan: &dyn ExecutionPlan) -> bool {
-    plan.is::<SortExec>() || plan.is::<PartialSortExec>() || plan.is::<SortPreservingMergeExec>()
+    plan.is::<CooperativeExec>() || plan.is::<CoalescePartitionsExec>()
 }
 
 /// How many rows a LIMIT skips and lets through.
@@ -385,22 +357,6 @@ fn limit_of(plan: &dyn ExecutionPlan) -> Option<(usize, Option<usize>)> {
         return Some((limit.skip(), limit.fetch()));
     }
     plan.downcast_ref::<LocalLimitExec>().map(|limit| (0, Some(limit.fetch())))
-}
-
-/// By how many columns the rows are sorted.
-fn order_length(plan: &Arc<dyn ExecutionPlan>) -> usize {
-    plan.output_ordering().map_or(0, |order| order.len())
-}
-
-/// One partition, in order if there was one.
-fn single(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
-    if plan.output_partitioning().partition_count() == 1 {
-        return plan;
-    }
-    match plan.output_ordering().cloned() {
-        Some(order) => Arc::new(SortPreservingMergeExec::new(order, plan)),
-        None => Arc::new(CoalescePartitionsExec::new(plan)),
-    }
 }
 
 fn unite(mut plans: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
@@ -414,6 +370,5 @@ fn unite(mut plans: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPl
 }
 
 fn rebuild(plan: Arc<dyn ExecutionPlan>, children: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let plan = plan.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))?;
-    windows::in_order(plan)
+    plan.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
 }

@@ -88,6 +88,7 @@ pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> Aggrega
         false => only_where(filter.clone(), arg, None),
     };
     call.params.args = call.params.args.into_iter().map(guarded).collect();
+    call.params.order_by.iter_mut().for_each(|key| key.expr = guarded(std::mem::take(&mut key.expr)));
     call
 }
 

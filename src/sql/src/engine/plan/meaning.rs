@@ -23,7 +23,6 @@
 //! | a number beside a REAL or DOUBLE PRECISION | a float                                                |
 //! | CHAR(n) in aggregates, windows and results of CASE | without padding                                |
 //! | the columns of USING, INTERSECT, EXCEPT   | compared like all others                               |
-//! | lists in several orders                   | lists that are put in order above the aggregate        |
 //! | the sides of IN, ANY, ALL (subquery)      | both of one type                                       |
 //! | an INTERVAL in an order, `min` and `max`   | by its length                                          |
 //! | `IS NOT DISTINCT FROM` of two columns      | equalities without NULLs                               |
@@ -39,7 +38,6 @@ use crate::engine::plan::compared::{
 };
 use crate::engine::plan::floats;
 use crate::engine::plan::guards;
-use crate::engine::plan::ordered;
 use crate::engine::plan::sets;
 use crate::engine::plan::unnest::{refreshed, same_values, subquery_of};
 use crate::engine::types::mark_of;
@@ -135,11 +133,6 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             LogicalPlan::RecursiveQuery(query) => {
                 Ok(Transformed::yes(LogicalPlan::RecursiveQuery(sets::recursive(query)?)))
             }
-            LogicalPlan::Aggregate(aggregate) => {
-                let plan = ordered::collected(aggregate)?;
-                let is_other = !matches!(plan, LogicalPlan::Aggregate(_));
-                Ok(Transformed::new_transformed(plan, node.transformed || is_other))
-            }
             LogicalPlan::Join(join) => {
                 let typed = sets::of_common_types(join)?;
                 let (join, is_changed) = alike(typed.data)?;
@@ -207,8 +200,17 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             let error = Error::new(Code::Unsupported, message);
             Err(wrap(error.with_hint("compute it there, in a derived table or a CTE, and use its column here")))
         }
+        // Its arguments name keys of the groups, and have to stay equal to them.
+        Expr::AggregateFunction(call) if call.func.name() == "grouping" => {
+            Ok(Transformed::no(Expr::AggregateFunction(call)))
+        }
         Expr::AggregateFunction(mut call) => {
             call.params.args = aggregated(call.func.name(), call.params.args, schema)?;
+            if !call.params.distinct && !call.func.supports_within_group_clause() {
+                let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+                keys.for_each(|key| *key = by_length(std::mem::take(key), schema).data);
+            }
+            call.params.order_by.iter_mut().for_each(|key| key.expr = unpadded(std::mem::take(&mut key.expr), schema));
             let call = extreme_of_intervals(call, schema);
             Ok(Transformed::yes(Expr::AggregateFunction(guards::filtered_first(call, schema))))
         }

@@ -1,64 +1,128 @@
-//! Lists in several orders: aggregates with ORDER BY get their rows in it, and of two orders the engine keeps one, reads it
-//! backwards for the other, which is forgotten on the way to a storage, or refuses. So where they differ, values are collected
-//! with their sort keys, and put in order above.
+//! ORDER BY inside aggregates. No aggregate of an optimised plan needs its input sorted:
+//!
+//! | aggregate                              | its ORDER BY                                                        |
+//! |----------------------------------------|---------------------------------------------------------------------|
+//! | `array_agg`, `string_agg`, `nth_value` | values are collected with their sort keys, and sorted for each group |
+//! | `first_value`, `last_value`            | stays, with each key once: they compare the keys themselves          |
+//! | with WITHIN GROUP                      | stays: it names the argument                                         |
+//! | all others                             | is dropped, since it does not change the result                      |
+//!
+//! DataFusion would sort the input by one order for all aggregates of a node, and refuse a second one. It panics on an order
+//! that is not needed, and on a key that is repeated.
 
+use crate::engine::errors::wrap;
 use crate::engine::functions::sorted::{sorted_list, sorted_text};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::r#struct;
-use datafusion::functions_aggregate::expr_fn::array_agg;
+use datafusion::functions_aggregate::array_agg::array_agg_udaf;
+use datafusion::functions_nested::expr_fn::array_element;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, NullTreatment};
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, SortExpr};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection};
 use datafusion::prelude::ident;
+use generics::Tree;
+use model::{Code, Error};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The aggregate itself when its lists are in one order.
-pub fn collected(aggregate: Aggregate) -> DfResult<LogicalPlan> {
-    let orders: Vec<&[SortExpr]> =
-        aggregate.aggr_expr.iter().filter_map(ordered).map(|call| &call.params.order_by[..]).collect();
-    if orders.iter().all(|order| *order == orders[0]) {
-        return Ok(LogicalPlan::Aggregate(aggregate));
-    }
-    let columns = aggregate.schema.columns();
-    let groups = columns.len() - aggregate.aggr_expr.len();
-    let (mut calls, mut shown) = (Vec::new(), Vec::new());
-    shown.extend(columns[..groups].iter().cloned().map(Expr::Column));
-    for (expr, column) in aggregate.aggr_expr.iter().zip(&columns[groups..]) {
-        let Some(call) = ordered(expr) else {
-            calls.push(expr.clone());
-            shown.push(Expr::Column(column.clone()));
-            continue;
-        };
-        let AggregateFunctionParams { args, filter, order_by, .. } = &call.params;
-        let keys = order_by.iter().map(|key| key.expr.clone());
-        let entry = r#struct(args.iter().take(1).cloned().chain(keys).collect());
-        let name = format!("__entries_{}", calls.len());
-        let collected = match array_agg(entry) {
-            Expr::AggregateFunction(mut all) => {
-                all.params.filter.clone_from(filter);
-                Expr::AggregateFunction(all)
-            }
-            other => other,
-        };
-        calls.push(collected.alias(&name));
-        let list = match args.get(1) {
-            Some(delimiter) => sorted_text(ident(name), order_by, delimiter.clone()),
-            None => sorted_list(ident(name), order_by),
-        };
-        shown.push(list.alias_qualified(column.relation.clone(), column.name.clone()));
-    }
-    let unordered = Aggregate::try_new(Arc::clone(&aggregate.input), aggregate.group_expr, calls)?;
-    LogicalPlanBuilder::from(LogicalPlan::Aggregate(unordered)).project(shown)?.build()
+const LISTS: [&str; 3] = ["array_agg", "string_agg", "nth_value"];
+const COMPARE_KEYS: [&str; 2] = ["first_value", "last_value"];
+
+/// The optimised plan with aggregates that take their rows in any order.
+///
+/// Errors: `InvalidStatement` for DISTINCT with an order by anything but the argument; `Unsupported` for a separator or a
+/// position that is not a constant.
+pub fn without_input_order(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let rewritten = plan.transform_up(&mut |node| match node {
+        LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(|expr| ordered(expr).is_some()) => {
+            rewritten(aggregate).map(Transformed::yes)
+        }
+        node => Ok(Transformed::no(node)),
+    })?;
+    Ok(rewritten.data)
 }
 
-/// A call that makes a list, in an order.
+/// The call that an expression is, if it has an ORDER BY.
 fn ordered(expr: &Expr) -> Option<&AggregateFunction> {
-    let mut expr = expr;
-    while let Expr::Alias(alias) = expr {
-        expr = &alias.expr;
+    match expr {
+        Expr::Alias(alias) => ordered(&alias.expr),
+        Expr::AggregateFunction(call) if !call.params.order_by.is_empty() => Some(call),
+        _ => None,
     }
-    let Expr::AggregateFunction(call) = expr else { return None };
-    let is_list = ["array_agg", "string_agg"].contains(&call.func.name());
-    let AggregateFunctionParams { distinct, order_by, null_treatment, .. } = &call.params;
-    let is_plain = !distinct && *null_treatment != Some(NullTreatment::IgnoreNulls);
-    (is_list && is_plain && !order_by.is_empty()).then_some(call)
+}
+
+fn rewritten(aggregate: Aggregate) -> DfResult<LogicalPlan> {
+    let Aggregate { input, group_expr, aggr_expr, schema, .. } = aggregate;
+    let columns = schema.columns();
+    let first = columns.len() - aggr_expr.len();
+    let (mut calls, mut lists) = (Vec::new(), Vec::new());
+    for (at, expr) in (first..).zip(aggr_expr) {
+        let Some(mut call) = ordered(&expr).cloned() else {
+            calls.push(expr);
+            continue;
+        };
+        let mut seen = HashSet::new();
+        call.params.order_by.retain(|key| seen.insert(key.expr.clone()));
+        if LISTS.contains(&call.func.name()) {
+            let name = format!("__entries_{at}");
+            calls.push(entries(&call)?.alias(&name));
+            lists.push((at, result(&call, ident(name))?));
+            continue;
+        }
+        if !COMPARE_KEYS.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
+            call.params.order_by.clear();
+        }
+        calls.push(Expr::AggregateFunction(call).alias_qualified(columns[at].relation.clone(), &columns[at].name));
+    }
+    let unordered = LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, calls)?);
+    if lists.is_empty() {
+        return Ok(unordered);
+    }
+    let mut outputs: Vec<Expr> = columns.iter().cloned().map(Expr::Column).collect();
+    for (at, list) in lists {
+        // The nodes above were planned for this type.
+        let list = list.cast_to(schema.field(at).data_type(), unordered.schema())?;
+        outputs[at] = list.alias_qualified(columns[at].relation.clone(), &columns[at].name);
+    }
+    Projection::try_new(outputs, Arc::new(unordered)).map(LogicalPlan::Projection)
+}
+
+/// The aggregate that collects the values of a call with their sort keys.
+fn entries(call: &AggregateFunction) -> DfResult<Expr> {
+    let AggregateFunctionParams { args, distinct, filter, order_by, null_treatment } = &call.params;
+    let value = args.first().cloned().unwrap_or_default();
+    let keys: Vec<Expr> = order_by.iter().map(|key| key.expr.clone()).collect();
+    if *distinct && keys.iter().any(|key| bare(key) != bare(&value)) {
+        let message = format!("{} with DISTINCT can be ordered by its argument only", call.func.name());
+        return Err(wrap(Error::new(Code::InvalidStatement, message)));
+    }
+    let not_null = (*null_treatment == Some(NullTreatment::IgnoreNulls)).then(|| value.clone().is_not_null());
+    let filter = conjunction(filter.as_deref().cloned().into_iter().chain(not_null)).map(Box::new);
+    let entry = r#struct(std::iter::once(value).chain(keys).collect());
+    let collected = AggregateFunction::new_udf(array_agg_udaf(), vec![entry], *distinct, filter, Vec::new(), None);
+    Ok(Expr::AggregateFunction(collected))
+}
+
+/// An expression without the names and casts that the optimiser put around it.
+fn bare(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Alias(alias) => bare(&alias.expr),
+        Expr::Cast(cast) => bare(&cast.expr),
+        expr => expr,
+    }
+}
+
+/// The result of a call, computed from its entries.
+fn result(call: &AggregateFunction, entries: Expr) -> DfResult<Expr> {
+    let order = &call.params.order_by;
+    match (call.func.name(), call.params.args.get(1).cloned()) {
+        (_, None) => Ok(sorted_list(entries, order)),
+        (name, Some(second)) if second.any_column_refs() => {
+            let message = format!("the second argument of {name} has to be a constant");
+            Err(wrap(Error::new(Code::Unsupported, message)))
+        }
+        ("string_agg", Some(separator)) => Ok(sorted_text(entries, order, separator)),
+        (_, Some(position)) => Ok(array_element(sorted_list(entries, order), position)),
+    }
 }

@@ -28,7 +28,7 @@ mod newlines;
 mod rows;
 mod typed;
 
-use crate::syntax::fold;
+use crate::syntax::{fold, parts};
 pub use calls::is_aggregate_by_spelling;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -97,8 +97,16 @@ impl walk::Change for Speller {
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        if let TableFactor::Derived { subquery, .. } = factor {
-            hide_groups(subquery);
+        match factor {
+            TableFactor::Derived { alias: Some(alias), .. } if alias.name.value == GROUPED => {}
+            TableFactor::Derived { subquery, .. } => hide_groups(subquery),
+            // The planner names the columns after the arrays, which may be equal.
+            TableFactor::UNNEST { array_exprs, .. } => {
+                for (at, array) in array_exprs.iter_mut().enumerate().skip(1) {
+                    *array = call("as_written", vec![std::mem::replace(array, null()), text(&at.to_string())]);
+                }
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -337,15 +345,41 @@ fn limit_of(fetch: Fetch, limit: Option<LimitClause>) -> Result<LimitClause> {
     }
 }
 
+/// The alias of a grouped and ordered query within the one that hides its columns.
+const GROUPED: &str = "__grouped";
+
 /// Has the columns of a derived table that rows were grouped for be expressions.
 fn hide_groups(query: &mut Query) {
-    let is_sorted = query.order_by.is_some();
-    let SetExpr::Select(select) = leftmost(&mut query.body) else { return };
-    let has_groups = !matches!(&select.group_by, ast::GroupByExpr::Expressions(groups, _) if groups.is_empty());
-    // DISTINCT finds what it is sorted by among the columns only.
-    if has_groups && !(select.distinct.is_some() && is_sorted) {
-        select.projection.iter_mut().for_each(hide_column);
+    let mut is_sorted = query.order_by.is_some();
+    let mut body = &mut *query.body;
+    while let SetExpr::Query(inner) = body {
+        is_sorted |= inner.order_by.is_some();
+        body = &mut *inner.body;
     }
+    while let SetExpr::SetOperation { left, .. } = body {
+        (body, is_sorted) = (&mut **left, false);
+    }
+    let select = match body {
+        SetExpr::Select(select) => select,
+        SetExpr::Query(operand) => return hide_groups(operand),
+        _ => return,
+    };
+    if matches!(&select.group_by, ast::GroupByExpr::Expressions(groups, _) if groups.is_empty()) {
+        return;
+    }
+    if !is_sorted {
+        return select.projection.iter_mut().for_each(hide_column);
+    }
+    // ORDER BY reads the columns as they are, so they are hidden in a query around it.
+    let outside = |item: &SelectItem| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(parts::column(GROUPED, &alias.value)),
+        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(names)) => Some(parts::column(GROUPED, &names.last()?.value)),
+        _ => None,
+    };
+    let mut items: Vec<_> = select.projection.iter().filter_map(outside).map(SelectItem::UnnamedExpr).collect();
+    items.iter_mut().for_each(hide_column);
+    let inner = parts::derived(query.clone(), parts::alias(GROUPED), false);
+    *query = parts::select(items, vec![parts::alone(inner)], None);
 }
 
 /// A column as an expression: the planner takes those that a derived table was grouped by to determine its other columns, also
@@ -368,14 +402,6 @@ fn hide_column(item: &mut SelectItem) {
     let Some(name) = name else { return };
     let (expr, alias) = (expr.clone(), alias.unwrap_or(name).clone());
     *item = SelectItem::ExprWithAlias { expr: call("as_written", vec![expr, text("()")]), alias };
-}
-
-fn leftmost(body: &mut SetExpr) -> &mut SetExpr {
-    match body {
-        SetExpr::Query(query) => leftmost(&mut query.body),
-        SetExpr::SetOperation { left, .. } => leftmost(left),
-        other => other,
-    }
 }
 
 /// The items of an array that is written down.

@@ -22,7 +22,7 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::{AcrossPartitions, EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::limit::LimitStream;
@@ -37,7 +37,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt};
 use generics::Tree;
-use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
+use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,6 +71,16 @@ pub fn with_children(
     node.clone().replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
 }
 
+/// The node with each input changed; the node itself when they all stay.
+pub fn with_new_inputs(
+    node: Arc<dyn ExecutionPlan>,
+    change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let inputs = node.children().into_iter().cloned().map(change).collect::<DfResult<Vec<_>>>()?;
+    let is_same = node.children().iter().zip(&inputs).all(|(old, new)| Arc::ptr_eq(old, new));
+    if is_same { Ok(node) } else { with_children(&node, inputs) }
+}
+
 /// A replicaset that a fragment runs at, and the buckets of each scan there.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
@@ -101,24 +111,6 @@ pub struct GatherExec {
     runs: Arc<Mutex<Vec<Run>>>,
 }
 
-/// What is known of the fragment's rows and holds wherever they come from: columns that are equal, and constants, which
-/// come of literals and so are the same everywhere. Windows above rely on it for the orders that they do not ask for.
-fn known_of_all(fragment: &Arc<dyn ExecutionPlan>) -> EquivalenceProperties {
-    let mut known = EquivalenceProperties::new(fragment.schema());
-    let below = fragment.properties().equivalence_properties();
-    for class in below.eq_group().iter() {
-        let exprs: Vec<_> = class.iter().cloned().collect();
-        for pair in exprs.windows(2) {
-            // What can not be added is not known, which is no harm.
-            let _ = known.add_equal_conditions(pair[0].clone(), pair[1].clone());
-        }
-    }
-    let constants = below.constants().into_iter();
-    let _ = known
-        .add_constants(constants.filter(|constant| matches!(constant.across_partitions, AcrossPartitions::Uniform(_))));
-    known
-}
-
 impl GatherExec {
     pub fn new(
         fragment: Arc<dyn ExecutionPlan>,
@@ -127,7 +119,7 @@ impl GatherExec {
         fetch: Option<usize>,
         shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
     ) -> Self {
-        let mut equivalences = known_of_all(&fragment);
+        let mut equivalences = EquivalenceProperties::new(fragment.schema());
         if let Some(order) = &order {
             equivalences.add_ordering(order.iter().cloned());
         }
@@ -147,6 +139,11 @@ impl GatherExec {
             metrics: ExecutionPlanMetricsSet::new(),
             runs: Arc::default(),
         }
+    }
+
+    /// The order by which the rows of the targets are merged.
+    pub fn order(&self) -> Option<&LexOrdering> {
+        self.order.as_ref()
     }
 
     /// What the runs so far took, by replicaset.
@@ -444,11 +441,9 @@ impl ShippedExec {
         Self { id, rows, properties: Arc::new(properties) }
     }
 
-    /// The node with its rows in an order, as far as it is one of columns; joins pass it on, and what is above them
-    /// relies on it.
-    pub fn in_order(self, order: Option<LexOrdering>) -> Self {
-        let columns = order.into_iter().flatten().map_while(|sort| sort.expr.is::<Column>().then_some(sort));
-        let Some(order) = LexOrdering::new(columns) else { return self };
+    /// The node with its rows in an order. Only instances of earlier builds send one, and their windows rely on it.
+    fn in_order(self, order: Option<LexOrdering>) -> Self {
+        let Some(order) = order else { return self };
         let mut known = EquivalenceProperties::new(self.schema());
         known.add_ordering(order);
         Self { properties: Arc::new(PlanProperties::clone(&self.properties).with_eq_properties(known)), ..self }
@@ -457,15 +452,8 @@ impl ShippedExec {
     pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
         write_uint(out, self.id.into());
         write_bin(out, &ship(&self.schema(), &[]).map_err(wrap)?);
-        let order = self.properties.output_ordering().into_iter().flatten();
-        let columns = order.filter_map(|sort| Some((sort.expr.downcast_ref::<Column>()?.index(), sort.options)));
-        let columns: Vec<_> = columns.collect();
-        write_array_len(out, columns.len());
-        for (index, SortOptions { descending, nulls_first }) in columns {
-            write_uint(out, index as u64);
-            write_bool(out, descending);
-            write_bool(out, nulls_first);
-        }
+        // The keys of an order.
+        write_array_len(out, 0);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 //! unit of what its task may do at a time while it asks the node below. With more of them inside one another than a task has
 //! units, which are 128, nothing below is ever asked: a join of 150 tables took its whole time and had no row.
 
-use crate::engine::run::gather::with_children;
+use crate::engine::run::gather::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -40,10 +40,5 @@ fn apart(plan: Arc<dyn ExecutionPlan>, mut above: usize) -> DfResult<Arc<dyn Exe
         }
         above += 1;
     }
-    let children = plan.children().into_iter().map(|child| apart(child.clone(), above));
-    let children = children.collect::<DfResult<Vec<_>>>()?;
-    if plan.children().iter().zip(&children).all(|(old, new)| Arc::ptr_eq(old, new)) {
-        return Ok(plan);
-    }
-    with_children(&plan, children)
+    with_new_inputs(plan, &mut |input| apart(input, above))
 }

@@ -1,7 +1,7 @@
 //! Subqueries that the engine's own rules compute rightly: they make shorter plans of them.
 
 use crate::engine::plan::unnest::free::{free, subquery_of};
-use crate::engine::plan::unnest::push::counts;
+use crate::engine::plan::unnest::groups::counts;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::expr::InSubquery;

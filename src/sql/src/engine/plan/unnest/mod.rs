@@ -18,6 +18,7 @@
 
 mod easy;
 mod free;
+mod groups;
 mod predicate;
 mod push;
 mod refresh;
@@ -31,7 +32,7 @@ use datafusion::functions::core::expr_fn::coalesce;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    Distinct, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias, Union, lit,
+    Aggregate, Distinct, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias, Union, lit,
 };
 use datafusion::scalar::ScalarValue;
 pub use easy::has_subquery;
@@ -45,8 +46,7 @@ use std::sync::Arc;
 
 /// Takes the subqueries of a plan apart.
 ///
-/// Errors: `Unsupported` for what cannot be: correlated subqueries within WITH RECURSIVE, UNNEST, or a grouping set of
-/// nothing.
+/// Errors: `Unsupported` for what cannot be: correlated subqueries within WITH RECURSIVE or UNNEST.
 pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
@@ -67,8 +67,9 @@ fn unsupported(plan: &LogicalPlan) -> DataFusionError {
     wrap(Error::new(Code::Unsupported, message).with_hint("write it as a join, or look outside in its WHERE clause"))
 }
 
+/// Columns as expressions, without the internal one of grouping sets: it is gone once `grouping` is resolved.
 fn column_exprs(columns: &[Column]) -> Vec<Expr> {
-    columns.iter().cloned().map(Expr::Column).collect()
+    columns.iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).cloned().map(Expr::Column).collect()
 }
 
 /// A column with its type, as one side of a join has it.

@@ -16,8 +16,8 @@ use datafusion::functions::core::expr_fn::coalesce;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprFunctionExt, GroupingSet, Join, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr,
-    SubqueryAlias, Union, Values, cast, lit,
+    Distinct, Expr, ExprFunctionExt, Join, Limit, LogicalPlan, LogicalPlanBuilder, SortExpr, SubqueryAlias, Union,
+    Values, cast, lit,
 };
 use generics::{Plan, Tree};
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Domain {
     }
 
     /// The expression with the keys in place of the outer columns, in subqueries inside of it too.
-    fn inside(&self, expr: Expr, keys: &[Column], here: &DFSchema) -> DfResult<Expr> {
+    pub(super) fn inside(&self, expr: Expr, keys: &[Column], here: &DFSchema) -> DfResult<Expr> {
         let replaced = expr.transform_up(&mut |part| {
             if let Expr::OuterReferenceColumn(_, column) = &part {
                 return Ok(match self.position(column) {
@@ -99,7 +99,7 @@ impl Domain {
 
 impl Unnester {
     /// The domain under names of its own.
-    fn instance(&mut self, domain: &Domain) -> DfResult<Pushed> {
+    pub(super) fn instance(&mut self, domain: &Domain) -> DfResult<Pushed> {
         let names: Vec<String> = domain.outer.iter().map(|_| self.name("key")).collect();
         let columns = domain.plan.schema().columns();
         let exprs = columns.into_iter().zip(&names).map(|(column, name)| Expr::Column(column).alias(name));
@@ -135,7 +135,7 @@ impl Unnester {
                 let plan = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(input), alias.alias.clone())?);
                 Ok((plan, keys.into_iter().map(|key| Column::new(Some(alias.alias.clone()), key.name)).collect()))
             }
-            LogicalPlan::Aggregate(aggregate) => self.push_aggregate(plan, aggregate, domain),
+            LogicalPlan::Aggregate(aggregate) => self.push_aggregate(aggregate, domain),
             LogicalPlan::Distinct(distinct) => self.push_distinct(distinct, domain),
             LogicalPlan::Window(_) => self.push_window(plan, domain),
             LogicalPlan::Join(join) => self.push_join(plan, join, domain),
@@ -192,37 +192,6 @@ impl Unnester {
         }
         let plan = LogicalPlanBuilder::from(input).window(vec![number])?.filter(wanted)?;
         Ok((plan.project(column_exprs(&columns))?.build()?, keys))
-    }
-
-    fn push_aggregate(&mut self, plan: &LogicalPlan, aggregate: &Aggregate, domain: &Domain) -> DfResult<Pushed> {
-        let (input, keys) = self.push(&aggregate.input, domain)?;
-        let mut exprs = domain.exprs_inside(plan, &keys)?;
-        let aggregates = exprs.split_off(aggregate.group_expr.len());
-        let groups = match &exprs[..] {
-            [Expr::GroupingSet(sets)] => {
-                vec![Expr::GroupingSet(sets_with(sets, &keys).ok_or_else(|| unsupported(plan))?)]
-            }
-            groups => column_exprs(&keys).into_iter().chain(groups.iter().cloned()).collect(),
-        };
-        let grouped = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), groups, aggregates)?);
-        if !aggregate.group_expr.is_empty() {
-            return Ok((grouped, keys));
-        }
-        // Without GROUP BY there is a row even where the input has none.
-        let (domain, outer_keys) = self.instance(domain)?;
-        let same = same_keys(&outer_keys, &keys, domain.schema(), grouped.schema())?;
-        let joined = LogicalPlanBuilder::from(domain).join_on(grouped, JoinType::Left, same)?;
-        let columns = aggregate.schema.columns();
-        let values = columns.into_iter().zip(&aggregate.aggr_expr).map(|(column, expr)| {
-            let value = Expr::Column(column.clone());
-            if counts(expr) {
-                coalesce(vec![value, lit(0_i64)]).alias_qualified(column.relation, column.name)
-            } else {
-                value
-            }
-        });
-        let projected = joined.project(values.chain(column_exprs(&outer_keys)).collect::<Vec<_>>())?;
-        Ok((projected.build()?, outer_keys))
     }
 
     fn push_distinct(&mut self, distinct: &Distinct, domain: &Domain) -> DfResult<Pushed> {
@@ -380,24 +349,4 @@ impl Unnester {
         };
         Ok((plan, out.into_iter().map(Column::new_unqualified).collect()))
     }
-}
-
-/// Whether an aggregate returns 0, and not NULL, where there are no rows.
-pub fn counts(expr: &Expr) -> bool {
-    match expr {
-        Expr::Alias(alias) => counts(&alias.expr),
-        Expr::AggregateFunction(function) => {
-            matches!(function.func.name(), "count" | "regr_count" | "approx_distinct")
-        }
-        _ => false,
-    }
-}
-
-/// Grouping sets with the keys in each. None when one of them groups by nothing: it has a row without input.
-fn sets_with(sets: &GroupingSet, keys: &[Column]) -> Option<GroupingSet> {
-    let GroupingSet::GroupingSets(sets) = sets else { return None };
-    let with_keys = |set: &Vec<Expr>| {
-        (!set.is_empty()).then(|| column_exprs(keys).into_iter().chain(set.iter().cloned()).collect::<Vec<_>>())
-    };
-    sets.iter().map(with_keys).collect::<Option<Vec<_>>>().map(GroupingSet::GroupingSets)
 }

@@ -1,0 +1,194 @@
+//! Aggregates over window frames that move, for those that can not take a value out of their state again.
+//!
+//! DataFusion refuses such frames for some of them. For the others it subtracts the rows that leave, so that `bit_xor` of a frame
+//! of NULLs is 0, and the statistics keep the rounding errors of earlier rows. Here a frame is a queue of two stacks, and its
+//! result is merged from two partial states: each row is aggregated twice at most, and nothing is subtracted.
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
+use datafusion::error::Result as DfResult;
+use datafusion::functions_aggregate::all_default_aggregate_functions;
+use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::scalar::ScalarValue;
+use std::sync::Arc;
+
+/// The beginnings of their names. All have a state of a fixed size, and do not depend on the order of their rows.
+const FAMILIES: [&str; 5] = ["bit_", "bool_", "corr", "covar_", "regr_"];
+
+pub fn functions() -> Vec<Arc<AggregateUDF>> {
+    let all = all_default_aggregate_functions().into_iter();
+    let chosen = all.filter(|inner| FAMILIES.iter().any(|family| inner.name().starts_with(family)));
+    chosen.map(|inner| Arc::new(AggregateUDF::from(Sliding { inner }))).collect()
+}
+
+/// One of DataFusion's aggregates, with another accumulator for moving frames.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Sliding {
+    inner: Arc<AggregateUDF>,
+}
+
+impl AggregateUDFImpl for Sliding {
+    fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    fn aliases(&self) -> &[String] {
+        self.inner.aliases()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.inner.signature()
+    }
+
+    fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
+        self.inner.coerce_types(types)
+    }
+
+    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        self.inner.return_type(types)
+    }
+
+    fn is_nullable(&self) -> bool {
+        self.inner.is_nullable()
+    }
+
+    fn default_value(&self, ty: &DataType) -> DfResult<ScalarValue> {
+        self.inner.default_value(ty)
+    }
+
+    fn state_fields(&self, args: StateFieldsArgs<'_>) -> DfResult<Vec<FieldRef>> {
+        self.inner.state_fields(args)
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
+        self.inner.accumulator(args)
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
+        // That of `bit_xor` ignores DISTINCT.
+        !args.is_distinct && self.inner.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        self.inner.create_groups_accumulator(args)
+    }
+
+    fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
+        // Partial states would count a value that is in both of them twice.
+        if args.is_distinct {
+            return self.inner.create_sliding_accumulator(args);
+        }
+        let call = Call {
+            function: self.inner.clone(),
+            return_field: args.return_field,
+            schema: args.schema.clone(),
+            exprs: args.exprs.to_vec(),
+            expr_fields: args.expr_fields.to_vec(),
+        };
+        Ok(Box::new(Frame { newer: call.accumulator()?, call, older: Vec::new(), newer_rows: Vec::new() }))
+    }
+}
+
+/// An aggregate with its arguments.
+#[derive(Debug)]
+struct Call {
+    function: Arc<AggregateUDF>,
+    return_field: FieldRef,
+    schema: Schema,
+    exprs: Vec<Arc<dyn PhysicalExpr>>,
+    expr_fields: Vec<FieldRef>,
+}
+
+impl Call {
+    fn accumulator(&self) -> DfResult<Box<dyn Accumulator>> {
+        self.function.accumulator(AccumulatorArgs {
+            return_field: self.return_field.clone(),
+            schema: &self.schema,
+            ignore_nulls: false,
+            order_bys: &[],
+            is_reversed: false,
+            name: self.function.name(),
+            is_distinct: false,
+            exprs: &self.exprs,
+            expr_fields: &self.expr_fields,
+        })
+    }
+}
+
+#[derive(Debug)]
+struct Frame {
+    call: Call,
+    /// For each of the older rows, the state of that row and the older rows behind it. The oldest row's is the last.
+    older: Vec<Vec<ScalarValue>>,
+    /// The rows that came since `older` was filled, in batches, and their aggregate.
+    newer_rows: Vec<Vec<ArrayRef>>,
+    newer: Box<dyn Accumulator>,
+}
+
+impl Frame {
+    /// Makes the newer rows the older ones, when none of those is left.
+    fn refill(&mut self) -> DfResult<()> {
+        let mut behind = self.call.accumulator()?;
+        for batch in self.newer_rows.drain(..).rev() {
+            for row in (0..rows_of(&batch)).rev() {
+                behind.update_batch(&batch.iter().map(|column| column.slice(row, 1)).collect::<Vec<_>>())?;
+                self.older.push(behind.state()?);
+            }
+        }
+        self.newer = self.call.accumulator()?;
+        Ok(())
+    }
+
+    /// The aggregate of all rows of the frame.
+    fn merged(&mut self) -> DfResult<Box<dyn Accumulator>> {
+        let (mut all, newer) = (self.call.accumulator()?, self.newer.state()?);
+        for state in self.older.last().into_iter().chain([&newer]) {
+            all.merge_batch(&state.iter().map(ScalarValue::to_array).collect::<DfResult<Vec<_>>>()?)?;
+        }
+        Ok(all)
+    }
+}
+
+fn rows_of(batch: &[ArrayRef]) -> usize {
+    batch.first().map_or(0, |column| column.len())
+}
+
+impl Accumulator for Frame {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        self.newer_rows.push(values.to_vec());
+        self.newer.update_batch(values)
+    }
+
+    fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        for _ in 0..rows_of(values) {
+            if self.older.is_empty() {
+                self.refill()?;
+            }
+            self.older.pop();
+        }
+        Ok(())
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        true
+    }
+
+    fn evaluate(&mut self) -> DfResult<ScalarValue> {
+        self.merged()?.evaluate()
+    }
+
+    fn size(&self) -> usize {
+        let older = self.older.last().map_or(0, |state| self.older.len() * ScalarValue::size_of_vec(state));
+        size_of_val(self) + older + size_of_val(&self.newer_rows[..]) + self.newer.size()
+    }
+
+    fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
+        self.merged()?.state()
+    }
+
+    fn merge_batch(&mut self, _: &[ArrayRef]) -> DfResult<()> {
+        datafusion::common::internal_err!("a window frame takes rows, not partial states")
+    }
+}

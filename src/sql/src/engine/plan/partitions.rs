@@ -1,0 +1,36 @@
+//! Every node of a physical plan reads one partition. UNION ALL has one for each of its inputs; they are joined right above it.
+
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result as DfResult;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use generics::Tree;
+use std::sync::Arc;
+
+/// Coalesces the partitions of each node that has several.
+#[derive(Debug)]
+pub struct OnePartition;
+
+impl PhysicalOptimizerRule for OnePartition {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(plan.transform_up(&mut |node| Ok(Transformed::yes(coalesced(node))))?.data)
+    }
+
+    fn name(&self) -> &str {
+        "one_partition"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The rows of a plan in one partition.
+pub fn coalesced(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+    match plan.output_partitioning().partition_count() {
+        1 => plan,
+        _ => Arc::new(CoalescePartitionsExec::new(plan)),
+    }
+}

@@ -1,0 +1,31 @@
+//! ORDER BY keeps all its keys.
+//!
+//! DataFusion's rule that removes repeated expressions also removes the sort keys that it takes to be determined by earlier ones.
+//! Its functional dependencies do not hold above joins, nor where keys are NULL.
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+/// That rule, for GROUP BY only. The physical plan drops repeated sort keys by itself.
+#[derive(Debug)]
+pub struct KeepsSortKeys(pub Arc<dyn OptimizerRule + Send + Sync>);
+
+impl OptimizerRule for KeepsSortKeys {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        match plan {
+            LogicalPlan::Sort(_) => Ok(Transformed::no(plan)),
+            plan => self.0.rewrite(plan, config),
+        }
+    }
+}

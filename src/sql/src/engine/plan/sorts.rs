@@ -1,0 +1,74 @@
+//! The sorts of a physical plan: those of the query stay where they were written, and each window gets its own.
+//!
+//! DataFusion's rule for this, `EnsureRequirements`, moves and removes sorts by what it infers about the order of rows. It
+//! sorts below an OFFSET by the order above it, and its inferences are wrong around outer joins, grouping sets and running
+//! aggregates. They would save little here, because scans have no order. `place::order` removes the sorts that repeat another.
+
+use crate::engine::run::gather::with_new_inputs;
+use datafusion::common::config::ConfigOptions;
+use datafusion::error::Result as DfResult;
+use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, WindowExpr};
+use std::sync::Arc;
+
+/// Adds the sorts that windows need, and removes those whose order nothing reads.
+#[derive(Debug)]
+pub struct PlanSorts;
+
+impl PhysicalOptimizerRule for PlanSorts {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
+        with_sorts(plan, true)
+    }
+
+    fn name(&self) -> &str {
+        "plan_sorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// `is_order_read` says whether the order of the node's rows matters to the node above it, or to the client.
+fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc<dyn ExecutionPlan>> {
+    if let Some(sort) = node.downcast_ref::<SortExec>()
+        && !is_order_read
+        && sort.fetch().is_none()
+    {
+        return with_sorts(sort.input().clone(), false);
+    }
+    let window = window_functions(&*node).and_then(<[_]>::first);
+    let needed = window.and_then(|function| input_order(&**function));
+    let reads_order = match window {
+        // `OVER ()` numbers and collects the rows as they come.
+        Some(_) => needed.is_none(),
+        None if node.is::<ProjectionExec>() || node.is::<FilterExec>() => is_order_read,
+        None => node.is::<GlobalLimitExec>() || node.is::<LocalLimitExec>(),
+    };
+    with_new_inputs(node, &mut |input| {
+        let input = with_sorts(input, reads_order)?;
+        Ok(match &needed {
+            Some(order) => Arc::new(SortExec::new(order.clone(), input)),
+            None => input,
+        })
+    })
+}
+
+/// The functions of a window node, which all have the same partitions and order. None for other nodes.
+pub fn window_functions(node: &dyn ExecutionPlan) -> Option<&[Arc<dyn WindowExpr>]> {
+    let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr))
+}
+
+fn input_order(function: &dyn WindowExpr) -> Option<LexOrdering> {
+    // As a plain ORDER BY sorts, so that one by the same columns needs no sort of its own.
+    let partitions = function.partition_by().iter();
+    let partitions = partitions.map(|key| PhysicalSortExpr::new_default(key.clone()).asc().nulls_last());
+    LexOrdering::new(partitions.chain(function.order_by().iter().cloned()))
+}

@@ -114,10 +114,9 @@ fn arrow(error: &ArrowError) -> Error {
 fn schema(error: &SchemaError) -> Error {
     match error {
         // A copy of an outer column, under a name that no user wrote.
-        SchemaError::FieldNotFound { field, .. } if field.name.starts_with("__key_") => Error::new(
-            Code::Unsupported,
-            "a column of a query outside can not be read in this part of a subquery, such as its DISTINCT ON",
-        ),
+        SchemaError::FieldNotFound { field, .. } if field.name.starts_with("__key_") => {
+            Error::new(Code::Unsupported, "a column of a query outside can not be read in this part of a subquery")
+        }
         // All names were found before the query was planned.
         SchemaError::FieldNotFound { field, .. } => {
             inside_lateral(format!("column \"{}\" can not be read in this part of the query", field.name))

@@ -40,7 +40,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
+use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions, WindowExpr};
 use generics::Tree;
 use keys::Key;
 use model::{Distribution, Table};
@@ -341,9 +341,14 @@ fn stays(plan: &dyn ExecutionPlan, keys: &[Key]) -> Option<Vec<Key>> {
     }
     if let Some(functions) = window_functions(plan) {
         let whole = functions.iter().all(|function| keys::cover(keys, function.partition_by()));
-        return whole.then(|| keys.to_vec());
+        return (whole && functions.iter().all(|function| can_be_sent(&**function))).then(|| keys.to_vec());
     }
     plan.is::<UnnestExec>().then(Vec::new)
+}
+
+/// DataFusion's encoding of plans loses the FILTER and the IGNORE NULLS of a window function. Only its name shows them.
+fn can_be_sent(function: &dyn WindowExpr) -> bool {
+    ![" FILTER (", "IGNORE NULLS"].iter().any(|clause| function.name().contains(clause))
 }
 
 /// Nodes that pass rows on as they are.

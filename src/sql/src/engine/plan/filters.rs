@@ -4,6 +4,8 @@
 //! `x = 'a'`, 0 beside -0), the engine's rule takes them for contradictions, and the rows are lost; of two that bound a
 //! column it keeps one, also when the other compares with NULL. Constants may come to where columns were at any step, so each filter is put in
 //! order right before the rule looks at it.
+//!
+//! The rule also pushes a condition without columns below an aggregate that has a row for no input, which then survives it.
 
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
@@ -29,6 +31,9 @@ impl OptimizerRule for PushedInOrder {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        if is_above_total(&plan) {
+            return Ok(Transformed::no(plan));
+        }
         let mut plan = match steady_below(plan)? {
             Stack::Volatile(plan) => return Ok(plan),
             Stack::Steady(plan) => plan,
@@ -45,6 +50,15 @@ impl OptimizerRule for PushedInOrder {
             at = Arc::make_mut(&mut filter.input);
         }
         self.0.rewrite(plan, config)
+    }
+}
+
+/// Whether a node is a filter of an aggregate without GROUP BY or with grouping sets. No condition can go below these.
+fn is_above_total(plan: &LogicalPlan) -> bool {
+    let LogicalPlan::Filter(filter) = plan else { return false };
+    match &*filter.input {
+        LogicalPlan::Aggregate(aggregate) => matches!(&aggregate.group_expr[..], [] | [Expr::GroupingSet(_)]),
+        input => is_above_total(input),
     }
 }
 

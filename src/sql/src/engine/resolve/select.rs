@@ -6,6 +6,7 @@ use crate::engine::resolve::labels::label;
 use crate::engine::resolve::outputs::{Naming, Output};
 use crate::engine::resolve::scope::{Column, Level};
 use crate::engine::resolve::{Resolver, groups};
+use crate::engine::rewrite::call;
 use crate::syntax::fold;
 use crate::syntax::parts::quoted;
 use generics::walk;
@@ -25,7 +26,10 @@ impl Resolver<'_> {
     ) -> Result<Vec<Output>> {
         let scope = self.from(&mut select.from)?;
         self.levels.push(Level::of(scope));
-        let columns = self.columns(std::mem::take(&mut select.projection))?;
+        let mut columns = self.columns(std::mem::take(&mut select.projection))?;
+        if matches!(select.distinct, Some(Distinct::On(_))) {
+            columns.iter_mut().for_each(|column| hide_number(&mut column.expr));
+        }
         self.exprs(&mut select.selection)?;
         self.check_no_window("WHERE", &select.selection)?;
         self.exprs(&mut select.named_window)?;
@@ -193,6 +197,14 @@ impl walk::Read for Columns {
 pub fn bare(key: &mut Expr) {
     while let Expr::Nested(inner) = key {
         *key = std::mem::replace(&mut **inner, Expr::Value(Value::Null.into()));
+    }
+}
+
+/// Makes an expression of a number: copied into DISTINCT ON or ORDER BY, it would be taken for a position.
+fn hide_number(expr: &mut Expr) {
+    bare(expr);
+    if matches!(expr, Expr::Value(ValueWithSpan { value: Value::Number(..), .. })) {
+        *expr = call("coalesce", vec![expr.clone()]);
     }
 }
 

@@ -17,6 +17,7 @@
 //! Comes in: a plan as the planner made it. Goes out: the same without such subqueries.
 
 mod easy;
+mod first_rows;
 mod free;
 mod groups;
 mod predicate;
@@ -157,6 +158,7 @@ impl Unnester {
         match node {
             LogicalPlan::Filter(filter) => self.filter(filter).map(Transformed::yes),
             LogicalPlan::Join(join) => self.join(join).map(Transformed::yes),
+            LogicalPlan::Distinct(Distinct::On(on)) => self.distinct_on(&on).map(Transformed::yes),
             node => self.other(node),
         }
     }

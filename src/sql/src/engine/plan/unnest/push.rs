@@ -136,7 +136,11 @@ impl Unnester {
                 Ok((plan, keys.into_iter().map(|key| Column::new(Some(alias.alias.clone()), key.name)).collect()))
             }
             LogicalPlan::Aggregate(aggregate) => self.push_aggregate(aggregate, domain),
-            LogicalPlan::Distinct(distinct) => self.push_distinct(distinct, domain),
+            LogicalPlan::Distinct(Distinct::All(input)) => {
+                let (input, keys) = self.push(input, domain)?;
+                Ok((LogicalPlan::Distinct(Distinct::All(Arc::new(input))), keys))
+            }
+            LogicalPlan::Distinct(Distinct::On(on)) => self.push_distinct_on(on, domain),
             LogicalPlan::Window(_) => self.push_window(plan, domain),
             LogicalPlan::Join(join) => self.push_join(plan, join, domain),
             LogicalPlan::Union(union) => self.push_union(union, domain),
@@ -192,31 +196,6 @@ impl Unnester {
         }
         let plan = LogicalPlanBuilder::from(input).window(vec![number])?.filter(wanted)?;
         Ok((plan.project(column_exprs(&columns))?.build()?, keys))
-    }
-
-    fn push_distinct(&mut self, distinct: &Distinct, domain: &Domain) -> DfResult<Pushed> {
-        let on = match distinct {
-            Distinct::All(input) => {
-                let (input, keys) = self.push(input, domain)?;
-                return Ok((LogicalPlan::Distinct(Distinct::All(Arc::new(input))), keys));
-            }
-            Distinct::On(on) => on,
-        };
-        let here = on.input.schema().clone();
-        let (input, keys) = self.push(&on.input, domain)?;
-        let inside = |expr: &Expr| domain.inside(expr.clone(), &keys, &here);
-        let all_inside = |exprs: &[Expr]| exprs.iter().map(inside).collect::<DfResult<Vec<_>>>();
-        let order = match &on.sort_expr {
-            None => None,
-            Some(order) => {
-                let first = column_exprs(&keys).into_iter().map(|key| Ok(key.sort(true, false)));
-                let rest = order.iter().map(|key| Ok(SortExpr { expr: inside(&key.expr)?, ..key.clone() }));
-                Some(first.chain(rest).collect::<DfResult<Vec<_>>>()?)
-            }
-        };
-        let by = [column_exprs(&keys), all_inside(&on.on_expr)?].concat();
-        let selected = [all_inside(&on.select_expr)?, column_exprs(&keys)].concat();
-        Ok((LogicalPlanBuilder::from(input).distinct_on(by, selected, order)?.build()?, keys))
     }
 
     fn push_window(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<Pushed> {

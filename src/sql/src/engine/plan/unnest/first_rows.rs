@@ -1,0 +1,65 @@
+//! DISTINCT ON with subqueries or outer columns in it. Its expressions go into a projection below it, where they are handled like
+//! any others: DataFusion can not rebuild the node with other expressions.
+
+use crate::engine::plan::unnest::push::{Domain, Pushed};
+use crate::engine::plan::unnest::{Unnester, column_exprs};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, Projection, SortExpr};
+use datafusion::prelude::ident;
+use std::sync::Arc;
+
+/// A DISTINCT ON that reads nothing but the columns of a projection.
+struct Split {
+    projection: LogicalPlan,
+    keys: Vec<Expr>,
+    outputs: Vec<Expr>,
+    order: Option<Vec<SortExpr>>,
+}
+
+impl Split {
+    fn above(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
+        let on = DistinctOn::try_new(self.keys, self.outputs, self.order, Arc::new(input))?;
+        Ok(LogicalPlan::Distinct(Distinct::On(on)))
+    }
+}
+
+impl Unnester {
+    /// The node without subqueries.
+    pub(super) fn distinct_on(&mut self, on: &DistinctOn) -> DfResult<LogicalPlan> {
+        let split = self.split(on)?;
+        let input = self.node(split.projection.clone())?.data;
+        split.above(input)
+    }
+
+    /// The first rows for each combination of outer values.
+    pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<Pushed> {
+        let mut split = self.split(on)?;
+        let (input, keys) = self.push(&split.projection, domain)?;
+        split.keys.splice(0..0, column_exprs(&keys));
+        split.outputs.extend(column_exprs(&keys));
+        if let Some(order) = &mut split.order {
+            order.splice(0..0, column_exprs(&keys).into_iter().map(|key| key.sort(true, false)));
+        }
+        Ok((split.above(input)?, keys))
+    }
+
+    fn split(&mut self, on: &DistinctOn) -> DfResult<Split> {
+        let mut computed: Vec<(Expr, String)> = Vec::new();
+        let mut column = |expr: &Expr| {
+            let expr = expr.clone().unalias();
+            let at = computed.iter().position(|(known, _)| *known == expr).unwrap_or_else(|| {
+                computed.push((expr, self.name("column")));
+                computed.len() - 1
+            });
+            ident(&computed[at].1)
+        };
+        let keys = on.on_expr.iter().map(&mut column).collect();
+        let named = on.select_expr.iter().zip(on.schema.columns());
+        let outputs = named.map(|(expr, name)| column(expr).alias_qualified(name.relation, name.name)).collect();
+        let order =
+            on.sort_expr.as_ref().map(|order| order.iter().map(|key| key.with_expr(column(&key.expr))).collect());
+        let exprs = computed.into_iter().map(|(expr, name)| expr.alias(name)).collect();
+        let projection = LogicalPlan::Projection(Projection::try_new(exprs, on.input.clone())?);
+        Ok(Split { projection, keys, outputs, order })
+    }
+}

@@ -74,7 +74,7 @@ settings! {
     LuaBusyMaxMs = "lua_busy_max_ms", Integer { default: 200, min: 10, max: 60_000 };
     /// Memory of all Lua on one instance, in MiB, above which roles get no work and are restarted.
     LuaMemoryMaxMb = "lua_memory_max_mb", Integer { default: 768, min: 32, max: 1 << 20 };
-    /// Seconds that calls may go on in a version of a role that was replaced.
+    /// Seconds that running work may go on in a role version that was replaced, or on an instance that stops.
     RoleDrainS = "role_drain_s", Integer { default: 30, min: 1, max: 3_600 };
     /// Tasks whose `compute` runs at the same time on one instance.
     TaskComputeMax = "task_compute_max", Integer { default: 64, min: 1, max: 500 };

@@ -8,6 +8,7 @@ use crate::admin;
 use crate::crud;
 use crate::governor;
 use crate::host::door::{self, Admission, Handler};
+use crate::host::drain::Work;
 use crate::moving;
 use crate::node;
 use crate::outlook;
@@ -95,6 +96,7 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (admin::recover::LOG_DOOR, admin::recover::serve_log),
     (governor::report::DOOR, governor::report::serve),
     (governor::SCHEMA_DOOR, governor::serve_apply_schema),
+    (router::stopping::DOOR, router::stopping::serve),
     (router::tasks::DOOR, tasks::requests::serve),
     (tasks::waiting::END_DOOR, tasks::waiting::serve_end),
     (tasks::waiting::OFFER_DOOR, tasks::waiting::serve_offer),
@@ -134,8 +136,29 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (node::table_exists::DOOR, node::table_exists::serve),
 ];
 
+/// The functions that an orderly stop waits for, and that it does not refuse from its beginning as it does a client's.
+const DRAINED: &[(&str, Work)] = &[
+    ("picodata.status", Work::Request),
+    ("picodata.queries", Work::Request),
+    ("picodata.cancel", Work::Request),
+    ("picodata.task.extend", Work::Request),
+    ("picodata.task.finish", Work::Request),
+    ("picodata.task.fail", Work::Request),
+    (roles::call::DOOR, Work::Program),
+    (query::lua::DOOR, Work::Program),
+    (storage::procedure::DOOR, Work::Program),
+    (query::scripts::DOOR, Work::Request),
+    (query::fragments::DOOR, Work::Request),
+    (query::fragments::NEXT_DOOR, Work::Request),
+    (query::fragments::CANCEL_DOOR, Work::Request),
+    (storage::batch::DOOR, Work::Request),
+    (storage::select::DOOR, Work::Request),
+    (router::tasks::DOOR, Work::Request),
+];
+
 /// Registers all of them.
 pub fn open() {
     FOR_USERS.iter().for_each(|(name, handler, admits)| door::register_for(name, *handler, Some(*admits)));
     FOR_INSTANCES.iter().for_each(|(name, handler)| door::register(name, *handler));
+    DRAINED.iter().for_each(|(name, work)| door::set_work(name, *work));
 }

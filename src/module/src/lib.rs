@@ -90,16 +90,13 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
     }
 }
 
-/// What Tarantool calls when it begins to shut down: other instances take over what this one leads, and worker threads
-/// leave Tarantool alone from then on. Yields.
+/// What Tarantool calls when it begins to shut down: running work ends, other instances take over what this one leads,
+/// and worker threads leave Tarantool alone from then on. Yields.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
 unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
-    let _ = host::guard::contain(|| {
-        admin::shutdown::hand_over();
-        roles::shut_down()
-    });
+    let _ = host::guard::contain(admin::shutdown::run);
     let _ = host::guard::contain(|| {
         bridge::shut_down();
         host::audit::note("stop", &[]);

@@ -41,7 +41,7 @@ impl fmt::Display for Id {
 }
 
 /// The right to end one attempt at a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Token {
     pub id: Id,
     pub nonce: i64,

@@ -136,6 +136,11 @@ pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, l
     })
 }
 
+/// When an instance began the running `compute` of a task.
+pub fn compute_began_us(task: &Task) -> i64 {
+    task.at_us - (task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT) + REPORT_MS) as i64 * MS
+}
+
 /// Takes back a `start` of which no worker has heard.
 pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
     let task = holder(store, token)?;

@@ -1,22 +1,117 @@
-//! What an instance does before its process ends in good order: it hands its replicaset and Raft's leadership over, so
-//! that no other instance has to find out that it is gone.
+//! The orderly stop of an instance. Running work finishes within `role_drain_s`, and other instances take over.
+//!
+//! ```text
+//! Draining   the instance refuses its own clients and claims no tasks; it still serves other instances
+//! Paused     it refuses new programs until the running ones have ended; then it hands its replicaset over
+//!            computes finish, or go back to their queues
+//! Closed     other instances are told to send nothing more; roles stop; the last requests are answered
+//! ```
 
 use crate::admin::topology;
-use crate::host::{Deadline, Parked, fiber};
+use crate::host::drain::{self, Phase};
+use crate::host::{Deadline, Parked, clock, fiber, setup};
+use crate::local::notes;
 use crate::node::{self, Node};
+use crate::query::fragments;
+use crate::roles;
+use crate::router::stopping;
+use crate::tasks;
+use catalog::{Setting, State};
 use consensus::FollowerState;
 use model::{Code, Error, Result};
+use std::time::{Duration, Instant};
+use wire::message::encode;
 
-/// How long the end of the process is put off for each of the two.
+/// How long the handover of the replicaset may take, and that of Raft's leadership.
 const REPLICASET_MS: u64 = 2_000;
 const RAFT_MS: u64 = 1_000;
+/// The time that each later step gets even when `role_drain_s` is used up.
+const STEP: Duration = Duration::from_secs(1);
+const ROLES_MS: u64 = 2_000;
+const RELEASE_MS: u64 = 3_000;
+/// More than all steps after `role_drain_s` can take together. docs/operating.md and the systemd unit depend on it.
+const MARGIN_S: usize = 20;
 
-pub fn hand_over() {
-    let Ok(node) = node::get() else { return };
+/// Has running work tracked, and keeps Tarantool's limit on shutdown triggers above the time that a stop may take. From
+/// 2.8 on that limit is 3 s by default, and it is read before the first trigger runs.
+pub fn prepare(node: &'static Node) -> Result<()> {
+    drain::start()?;
+    let follow = move || -> Result<()> {
+        loop {
+            let known_s = drain_s(&node.state());
+            setup::call("set_shutdown_timeout", &encode(&[known_s + MARGIN_S])?)?;
+            node.wait_for(Deadline::NEVER, "role_drain_s", |state| (drain_s(state) != known_s).then_some(()))?;
+        }
+    };
+    let run = move || {
+        if let Some(error) = follow().err().filter(|error| error.code != Code::Cancelled) {
+            log::error!("Tarantool's shutdown timeout does not follow role_drain_s: {error}");
+        }
+    };
+    fiber::spawn("pico_shutdown_timeout", run).map(drop)
+}
+
+fn drain_s(state: &State) -> usize {
+    state.settings.count(Setting::RoleDrainS)
+}
+
+/// Runs the stop; returns when the process may end. Yields.
+pub fn run() -> Result<()> {
+    let node = node::get()?;
+    // The cluster has given the work of an offline or expelled instance to others.
+    let drain_s = if node.is_online(&node.state()) { drain_s(&node.state()) } else { 0 };
+    let deadline = Deadline::after_ms(drain_s as u64 * 1_000);
+    log::info!("stopping: running work has {drain_s} s to finish");
+    drain::set_phase(Phase::Draining);
+    tasks::wake();
+    if let Some(computes) = tasks::compute::pool().filter(|pool| pool.is_busy(Deadline::after(STEP))) {
+        // Not after the computes: a supervisor may kill the process before they end.
+        step_down(node, deadline);
+        drain::set_phase(Phase::Draining);
+        tasks::wake();
+        computes.await_idle(deadline);
+        computes.release_all(Deadline::after_ms(RELEASE_MS));
+    }
+    step_down(node, deadline);
+
+    let told = stopping::announce(node, Deadline::after(STEP));
+    drain::set_phase(Phase::Closed);
+    if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
+        log::warn!("stopping: {error}");
+    }
+    drain::await_running(Deadline::after(STEP), || true);
+    hand_raft_over(node);
+    stopping::flush(node, told, Deadline::after(STEP));
+    notes::write_number(notes::STOPPED_KEY, clock::wall_us().unsigned_abs())
+}
+
+/// Lets running calls finish, and hands the replicaset and Raft's leadership over. New programs stay refused.
+fn step_down(node: &Node, deadline: Deadline) {
+    if !finish_calls(deadline.max(Deadline::after(STEP))) {
+        log::warn!("stopping: some calls are still running after role_drain_s, and will be interrupted");
+    }
     if let Err(error) = hand_replicaset_over(node) {
         log::warn!("picodata: this instance ends as a master: {error}");
     }
     hand_raft_over(node);
+}
+
+/// Reaches a moment at which no program is running, and pauses there. Returns false when the deadline comes first.
+///
+/// Callers on other instances wait during a pause, so it is kept short: long calls end while new ones are still accepted,
+/// and a pause lasts only a little longer than they took. It also has to end when a running call waits for a refused one.
+fn finish_calls(deadline: Deadline) -> bool {
+    loop {
+        let (began, fragments) = (Instant::now(), fragments::keys());
+        drain::await_running(deadline, || !fragments.iter().any(fragments::is_known));
+        drain::set_phase(Phase::Paused);
+        let has_finished = drain::await_running(deadline.min(Deadline::after(began.elapsed() + STEP)), || true);
+        if has_finished || deadline.has_passed() || fiber::is_cancelled() {
+            return has_finished;
+        }
+        drain::set_phase(Phase::Draining);
+        tasks::wake();
+    }
 }
 
 /// Tries again while another member is there that may be in sync soon, as right after a change of master.

@@ -43,6 +43,10 @@ impl Deadline {
     pub fn min(self, other: Deadline) -> Deadline {
         if other.0 < self.0 { other } else { self }
     }
+
+    pub fn max(self, other: Deadline) -> Deadline {
+        if other.0 > self.0 { other } else { self }
+    }
 }
 
 /// Seconds of the monotonic clock at the beginning of this loop turn. Works before `box.cfg`.

@@ -5,6 +5,7 @@
 //! `lua::call`.
 
 use super::audit;
+use super::drain::{self, Work};
 use super::error;
 use super::guard;
 use super::parts::{self, Arrived};
@@ -36,6 +37,8 @@ pub struct Door {
     name: &'static str,
     /// Only other instances call the function, whose requests may come in parts.
     is_for_peers: bool,
+    /// How an orderly stop treats its calls; None when it neither refuses them nor waits for them.
+    work: Cell<Option<Work>>,
 }
 
 impl Door {
@@ -56,6 +59,7 @@ impl Door {
 impl Door {
     /// Runs the handler for whom the function admits.
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
+        let _tracked = self.work.get().map(drain::admit).transpose()?;
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.admits) {
             observer(self.name, call.args);
         }
@@ -123,10 +127,16 @@ pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admissi
                 admits,
                 name,
                 is_for_peers,
+                work: Cell::new(admits.map(|_| Work::Client)),
             }))
         });
         door.handler.set(handler);
     });
+}
+
+/// Sets how an orderly stop treats the calls of a registered function. Those for users are `Work::Client` at first.
+pub fn set_work(name: &str, work: Work) {
+    find(name).inspect(|door| door.work.set(Some(work)));
 }
 
 pub fn find(name: &str) -> Option<&'static Door> {

@@ -7,6 +7,7 @@
 pub mod audit;
 pub mod clock;
 pub mod door;
+pub mod drain;
 mod due;
 pub mod error;
 mod exclusive;

@@ -409,6 +409,13 @@ function setup.watch_schema()
     end)
 end
 
+--- How long Tarantool waits for shutdown triggers. Before 2.8 it has no limit.
+function setup.set_shutdown_timeout(seconds)
+    if box.ctl.set_on_shutdown_timeout then
+        box.ctl.set_on_shutdown_timeout(seconds)
+    end
+end
+
 --- The triggers that tell of each change of a table's rows, by the number of its space.
 local row_triggers = {}
 

@@ -25,6 +25,8 @@ pub const MACHINE_KEY: &str = "machine";
 pub const FORCED_KEY: &str = "forced";
 /// The last term whose master this instance followed or was.
 pub const SEEN_KEY: &str = "seen";
+/// When this instance last stopped in good order, in microseconds since 1970.
+pub const STOPPED_KEY: &str = "stopped";
 
 /// The last index of the log at which global rows of a role's migration were written here, or refused.
 pub fn migration_key(role: &str, are_written: bool) -> String {

@@ -71,6 +71,11 @@ pub fn count() -> usize {
     fragments(|fragments| fragments.len())
 }
 
+/// The keys of those fragments.
+pub fn keys() -> Vec<QueryKey> {
+    fragments(|fragments| fragments.keys().cloned().collect())
+}
+
 /// Whether the fragment was neither read to its end nor cancelled, and its time is not over.
 pub fn is_known(key: &Key) -> bool {
     fragments(|fragments| fragments.contains_key(key))

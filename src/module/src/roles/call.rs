@@ -184,14 +184,19 @@ fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
 /// A map of the holders' names to their results. Errors: the first of any, after all have run.
 fn on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
     let holders = holders(&node.state(), name)?;
+    // An instance that stops before the call has begun there is no holder any more.
+    let gone = || Error::new(Code::NoSuchInstance, "the instance is offline");
     let task = |instance: &InstanceName| -> Task<Result<Vec<u8>>> {
         let (instance, request) = (instance.clone(), Rc::clone(&request));
-        Box::new(move || send(node, || Ok(instance.clone()), &request, deadline))
+        let to =
+            move || node.state().topology.instance(&instance)?.is_online().then(|| instance.clone()).ok_or_else(gone);
+        Box::new(move || send(node, to, &request, deadline))
     };
     let results = side_by_side::run("pico_role_call", FIBERS_MAX, holders.iter().map(task).collect())?;
+    let results: Vec<_> = holders.iter().zip(results).filter(|(_, result)| *result != Err(gone())).collect();
     let mut out = Vec::new();
-    write_map_len(&mut out, holders.len());
-    for (instance, result) in holders.iter().zip(results) {
+    write_map_len(&mut out, results.len());
+    for (instance, result) in results {
         write_str(&mut out, instance.as_str());
         out.extend(result.map_err(|error| begun(error).about(instance))?);
     }

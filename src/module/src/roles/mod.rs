@@ -37,9 +37,8 @@ use std::rc::Rc;
 
 pub const APPLIED_DOOR: &str = "picodata.peer.roles_applied";
 
-/// How long the start of the process waits for roles, and its end.
+/// How long the start of the process waits for roles.
 const START_MS: u64 = 60_000;
-const STOP_MS: u64 = 2_000;
 
 thread_local! {
     static AGENTS: RefCell<BTreeMap<String, Rc<Agent>>> = const { RefCell::new(BTreeMap::new()) };
@@ -130,10 +129,10 @@ pub fn await_start(node: &'static Node) {
 }
 
 /// Stops all roles, before the process ends.
-pub fn shut_down() -> Result<()> {
+pub fn shut_down(deadline: Deadline) -> Result<()> {
     IS_ENDING.set(true);
     wake_agents();
-    changed()?.wait_until(Deadline::after_ms(STOP_MS), "roles to stop", || agents().is_empty().then_some(()))
+    changed()?.wait_until(deadline, "roles to stop", || agents().is_empty().then_some(()))
 }
 
 /// Proposes a change, and waits until every online instance has followed it.

@@ -11,6 +11,7 @@ pub mod peer;
 pub mod rows;
 pub mod scatter;
 mod sizes;
+pub mod stopping;
 pub mod submission;
 mod task_homes;
 pub mod tasks;

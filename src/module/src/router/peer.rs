@@ -1,5 +1,6 @@
 //! How the router reaches other instances: what the module `net` knows of a request's fate, in this module's types.
 
+use super::stopping;
 use crate::host::Deadline;
 use crate::net::{CallError, Fate, Peer, Priority};
 use crud::retry::Failure;
@@ -15,6 +16,7 @@ pub fn operate(
     durability: Durability,
     deadline: Deadline,
 ) -> Result<Vec<u8>, Failure> {
+    stopping::check(peer).map_err(Failure::NotSent)?;
     peer.operate(operation, durability, deadline).map_err(failure)
 }
 
@@ -22,6 +24,7 @@ pub fn operate(
 ///
 /// Errors: what the function raises, as `Refused`, and what the network says.
 pub fn call(peer: &Rc<Peer>, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+    stopping::check(peer).map_err(Failure::NotSent)?;
     peer.call(door, args, Priority::Normal, deadline).map_err(failure)
 }
 

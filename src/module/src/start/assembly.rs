@@ -1,6 +1,7 @@
 //! Puts the modules together: Raft on the local spaces, the catalog, and all that act on its changes.
 
 use crate::access::{audited, latest, logins};
+use crate::admin::shutdown;
 use crate::bridge;
 use crate::governor;
 use crate::governor::report;
@@ -74,6 +75,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     });
     bridge::configure(node.config.sql_threads.into())?;
     roles::start(node)?;
+    shutdown::prepare(node)?;
     on_change(&node.state());
     mastership::start(node)?;
     reconciler::start(node)?;

@@ -2,6 +2,7 @@
 
 use super::{Storage, programs};
 use crate::host::Call;
+use crate::host::drain::{self, Work};
 use crate::replication::acks;
 use crud::row::bucket_of_stored;
 use model::msgpack::{self, Reader};
@@ -51,6 +52,7 @@ impl Storage {
         is_write: bool,
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
+        let _tracked = drain::track(Work::Program);
         self.look_at_lease();
         super::relocating::check_call(switched)?;
         // Which tables a function uses is not known.

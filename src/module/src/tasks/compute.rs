@@ -4,7 +4,8 @@
 use super::exchange::{self, Exchange};
 use super::handler::failure;
 use super::report;
-use crate::host::{Deadline, Event, fiber, guard};
+use crate::host::fiber::{self, FiberHandle};
+use crate::host::{Deadline, Event, drain, guard};
 use crate::node::Node;
 use crate::roles;
 use catalog::Setting;
@@ -12,8 +13,8 @@ use catalog::programs::HandlerKind;
 use model::Result;
 use model::access::ADMIN;
 use model::options::EMPTY_ARRAY;
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tasks::request::{Claim, Request, Want};
 use tasks::rules::LEASE_MS_DEFAULT;
@@ -26,7 +27,8 @@ const PAUSE_S: f64 = 0.2;
 
 pub struct Pool {
     node: &'static Node,
-    running: Cell<usize>,
+    /// The attempts whose ends are not reported yet, each with the fiber that computes.
+    running: RefCell<BTreeMap<Token, FiberHandle>>,
     is_claiming: Cell<bool>,
     /// A task is to run alone, as it may be what ends its processes.
     has_suspect: Cell<bool>,
@@ -34,10 +36,20 @@ pub struct Pool {
     pub changed: Event,
 }
 
+thread_local! {
+    static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
+}
+
+/// None before this instance is a member.
+pub fn pool() -> Option<&'static Pool> {
+    POOL.get()
+}
+
 pub fn start(node: &'static Node) -> Result<&'static Pool> {
     let (running, is_claiming, has_suspect) = Default::default();
     let pool: &'static Pool =
         Box::leak(Box::new(Pool { node, running, is_claiming, has_suspect, changed: Event::new()? }));
+    POOL.set(Some(pool));
     for round in [Pool::claim_some, Pool::claim_suspect] {
         fiber::spawn("pico_compute_pool", move || {
             while !fiber::is_cancelled() {
@@ -53,7 +65,7 @@ pub fn start(node: &'static Node) -> Result<&'static Pool> {
 
 /// The handlers that compute here just now.
 fn handlers() -> BTreeSet<String> {
-    let started = if roles::memory::is_short() { Vec::new() } else { roles::started() };
+    let started = if roles::memory::is_short() || drain::is_stopping() { Vec::new() } else { roles::started() };
     let all = started.iter().flat_map(|loaded| &loaded.manifest().tasks);
     all.filter(|(_, handler)| handler.kind == HandlerKind::Compute).map(|(name, _)| name.clone()).collect()
 }
@@ -61,7 +73,7 @@ fn handlers() -> BTreeSet<String> {
 impl Pool {
     fn room(&self) -> usize {
         let running_max = self.node.state().settings.count(Setting::TaskComputeMax);
-        if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.get()) }
+        if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.borrow().len()) }
     }
 
     /// Waits until there are handlers and room.
@@ -81,14 +93,29 @@ impl Pool {
         let claimed = exchange.claim(&claim, Deadline::NEVER, || self.room() >= claim.count_max && is_the_same());
         self.is_claiming.set(false);
         self.changed.notify_all();
-        for task in claimed? {
-            fiber::spawn("pico_compute", move || {
-                work_on(&task);
-                self.running.set(self.running.get() - 1);
-                self.changed.notify_all();
-            })?;
-            self.running.set(self.running.get() + 1);
-        }
+        claimed?.into_iter().try_for_each(|task| self.begin(task))
+    }
+
+    /// Starts an attempt. Its end is reported by a second fiber, because the first may be cancelled.
+    fn begin(&'static self, task: Task) -> Result<()> {
+        let Some(token) = task.token() else { return Ok(()) };
+        let end = move || {
+            self.running.borrow_mut().remove(&token);
+            self.changed.notify_all();
+        };
+        let computing = fiber::spawn("pico_compute", move || {
+            let request = guard::contain(|| Ok(compute(&task, token)));
+            let report = move || {
+                if let Err(error) = guard::contain(|| report::send(&request?)) {
+                    log::debug!("task {}: its end was not taken: {error}", token.id);
+                }
+                end();
+            };
+            if fiber::spawn("pico_task_report", report).is_err() {
+                end();
+            }
+        })?;
+        self.running.borrow_mut().insert(token, computing);
         Ok(())
     }
 
@@ -106,27 +133,48 @@ impl Pool {
         result
     }
 
-    fn run_alone(&self, exchange: &Rc<Exchange>, claim: &Claim) -> Result<()> {
-        let is_idle = || (self.running.get() == 0 && !self.is_claiming.get()).then_some(());
-        while self.changed.wait_until(Deadline::after_ms(DRAIN_MS), "other tasks", is_idle).is_err() {
+    fn run_alone(&'static self, exchange: &Rc<Exchange>, claim: &Claim) -> Result<()> {
+        while !self.await_idle(Deadline::after_ms(DRAIN_MS)) {
             // No master tells when another instance has taken it.
             if fiber::is_cancelled() || !exchange.is_offered() {
                 return Ok(());
             }
         }
         let master = super::master::get()?;
-        let claimed = master
-            .suspect
-            .run(Deadline::NEVER, || exchange.claim_now(claim).map(|tasks| tasks.iter().for_each(work_on)));
+        let claimed = master.suspect.run(Deadline::NEVER, || {
+            if drain::is_stopping() {
+                return Ok(());
+            }
+            self.is_claiming.set(true);
+            let claimed = exchange.claim_now(claim);
+            self.is_claiming.set(false);
+            claimed?.into_iter().try_for_each(|task| self.begin(task))?;
+            self.await_idle(Deadline::NEVER);
+            Ok(())
+        });
         master.announce();
         claimed
     }
-}
 
-fn work_on(task: &Task) {
-    let Some(token) = task.token() else { return };
-    if let Err(error) = guard::contain(|| report::send(&compute(task, token))) {
-        log::debug!("task {}: its end was not taken: {error}", token.id);
+    /// Waits until no claim is under way and all attempts are reported. Returns false when the deadline comes first.
+    pub fn await_idle(&self, deadline: Deadline) -> bool {
+        let is_idle = || (self.running.borrow().is_empty() && !self.is_claiming.get()).then_some(());
+        self.changed.wait_until(deadline, "running tasks", is_idle).is_ok()
+    }
+
+    /// For a stop that has begun: waits for the claim that is under way, and returns whether any attempt is running.
+    pub fn is_busy(&self, deadline: Deadline) -> bool {
+        _ = self.changed.wait_until(deadline, "a claim", || (!self.is_claiming.get()).then_some(()));
+        self.is_claiming.get() || !self.running.borrow().is_empty()
+    }
+
+    /// Interrupts all attempts, and waits until their tasks are back in their queues.
+    pub fn release_all(&self, deadline: Deadline) {
+        for (token, computing) in self.running.borrow().iter().filter(|(_, computing)| computing.is_running()) {
+            log::warn!("stopping: task {} is still running after role_drain_s, and is interrupted", token.id);
+            computing.cancel();
+        }
+        self.await_idle(deadline);
     }
 }
 
@@ -143,6 +191,7 @@ fn compute(task: &Task, token: Token) -> Request {
     let storable = |result: Vec<u8>| Ok(payload::check("the result of compute", &result).map(|_| result)?);
     match loaded.compute(task, deadline).and_then(storable) {
         Ok(result) => Request::Finish { token, result: result.into(), statements: EMPTY_ARRAY.to_vec().into() },
+        Err(_) if fiber::is_cancelled() => Request::Release(token),
         Err(_) if !loaded.may_compute() || task.at_most_once && deadline.has_passed() => Request::Release(token),
         Err(raised) if deadline.has_passed() => {
             let hint = format!("the task's option timeout is {} s", timeout_ms as f64 / 1e3);

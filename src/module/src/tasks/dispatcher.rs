@@ -3,6 +3,7 @@
 
 use super::master::Master;
 use super::{courier, runner, timers, timetable};
+use crate::host::drain::{self, Work};
 use crate::host::{Deadline, clock, fiber, guard};
 use crate::router;
 use model::{Code, Result};
@@ -105,7 +106,12 @@ fn start_runner(runners: &Crew) -> bool {
         true => (1, true, runners.size),
     };
     let may_start = count > 0 && runners.busy.get() + places <= runners.size && master.node.is_online(&state);
-    let run = move || runner::run(master, count, suspects);
+    // A claim and its handler are two steps, and an orderly stop must not come between them.
+    let may_start = may_start && drain::accepts(Work::Program);
+    let run = move || {
+        let _tracked = drain::track(Work::Program);
+        if drain::accepts(Work::Program) { runner::run(master, count, suspects) } else { Ok(()) }
+    };
     let work = move || if suspects { master.suspect.run(Deadline::after_ms(0), run) } else { run() };
     may_start.then(|| runners.start(places, work)).is_some()
 }

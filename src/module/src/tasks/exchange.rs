@@ -43,6 +43,12 @@ pub fn stir() {
         .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_one()));
 }
 
+/// The same for all workers.
+pub fn stir_all() {
+    EXCHANGES
+        .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_all()));
+}
+
 fn targets() -> Vec<Rc<Target>> {
     super::master::table().iter().flat_map(|table| &table.tiers).flat_map(|tier| tier.targets.clone()).collect()
 }

@@ -1,12 +1,13 @@
 //! `picodata.task.*`, for those who submit tasks and for workers.
 
 use super::exchange::Exchange;
-use super::waiting::{END_DOOR, Slot};
+use super::waiting::{self, END_DOOR, Slot};
 use crate::access;
 use crate::crud::atomic;
+use crate::host::drain::{self, Work};
 use crate::host::{Call, Deadline, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
-use crate::router::{self, tasks::call_master};
+use crate::router::{self, Master, Target, tasks::call_master};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
 use ::crud::retry::Failure;
 use catalog::programs::HandlerKind;
@@ -19,6 +20,9 @@ use tasks::{DAY_S, DEFAULT_QUEUE, Id, Token, Worker, payload, shown};
 use wire::message::encode;
 
 const WAIT_MS_DEFAULT: u64 = 60_000;
+/// A wait asks the task's master again this often. The master can not see the client's connection, and would otherwise
+/// keep the place of a client that has gone.
+const WAIT_ROUND_MS: u64 = 2_000;
 const STATEMENTS_MAX: usize = 100;
 
 /// The last argument, which also takes `timeout`.
@@ -76,14 +80,37 @@ pub fn wait(call: &mut Call<'_>) -> Result<()> {
     call.reply(&await_end(id, access::role()?, deadline)?)
 }
 
+/// Tells whether the caller of a function that waits should still be served: its connection is open, and this instance
+/// is not stopping under it.
+fn presence() -> impl Fn() -> bool {
+    let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(Work::Client));
+    move || session::is_connected() == was_connected && !(is_client && drain::is_stopping())
+}
+
+/// The task when it is over. The caller holds a `Slot`.
 fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let is_there = presence();
+    loop {
+        let until = deadline.min(Deadline::after_ms(WAIT_ROUND_MS));
+        match await_end_until(id, by, until) {
+            Err(error) if error.code == Code::Timeout && until < deadline && !is_there() => {
+                return Err(drain::stopping());
+            }
+            Err(error) if error.code == Code::Timeout && until < deadline => {}
+            answer => return answer,
+        }
+    }
+}
+
+fn await_end_until(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let router = router::get()?;
     let left_ms = || (deadline.left_s() * 1e3) as u64;
     // The master answers at the deadline, and says what the task waits for.
     let answered_by = Deadline::after_ms(left_ms() + 1_000);
     router.patiently(deadline, false, || {
-        let wait = |target: &std::rc::Rc<_>| {
-            call_master(target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by)
+        let wait = |target: &std::rc::Rc<Target>| match target.master {
+            Some(Master::Here) => waiting::await_end(id, by, deadline).map_err(|error| Failure::Refused(error, 0)),
+            _ => call_master(target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by),
         };
         // A master that lacks the task gives it a second to arrive.
         let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
@@ -140,8 +167,8 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     let tasks = match options.duration_ms("wait", 0.0..=3_600.0)?.unwrap_or(0) {
         0 => exchange.claim_now(&claim)?,
         wait_ms => {
-            let (_slot, was_connected) = (Slot::take()?, session::is_connected());
-            exchange.claim(&claim, Deadline::after_ms(wait_ms), || session::is_connected() == was_connected)?
+            let _slot = Slot::take()?;
+            exchange.claim(&claim, Deadline::after_ms(wait_ms), presence())?
         }
     };
     let mut out = Vec::new();

@@ -2,6 +2,7 @@
 
 use super::timetable::Timetable;
 use crate::host::{Deadline, Due, Event, Exclusive, Space};
+use crate::local::notes;
 use crate::node::Node;
 use crate::replication::{acks, lease};
 use crate::router::{self, TableRoute};
@@ -43,6 +44,8 @@ pub struct Master {
     pub probation: Rc<Exclusive>,
     /// Held while this process runs a suspect, as a master or as a worker.
     pub suspect: Rc<Exclusive>,
+    /// When this instance last stopped in good order; 0 if it never did.
+    pub stopped_us: i64,
 }
 
 thread_local! {
@@ -67,6 +70,7 @@ pub fn open(node: &'static Node) -> Result<&'static Master> {
         wary_until: Cell::new(Deadline::after_ms(0)),
         probation: Exclusive::new("other tasks of the previous master")?,
         suspect: Exclusive::new("a task that runs alone")?,
+        stopped_us: notes::read_number(notes::STOPPED_KEY)? as i64,
     }))));
     get()
 }

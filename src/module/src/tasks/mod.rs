@@ -12,7 +12,7 @@
 
 pub mod admin;
 mod batch;
-mod compute;
+pub mod compute;
 mod courier;
 mod dispatcher;
 mod exchange;
@@ -50,6 +50,12 @@ pub fn start(node: &'static Node) -> Result<()> {
     }
     fiber::spawn("pico_task_loader", move || loader::run(master))?;
     fiber::spawn("pico_tasks", move || dispatcher::run(master)).map(drop)
+}
+
+/// Has the master and the waiting workers look at what they may do: the phase of a stop has changed.
+pub fn wake() {
+    _ = master::get().inspect(|master| master.announce());
+    exchange::stir_all();
 }
 
 /// This process as a worker.

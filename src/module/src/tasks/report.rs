@@ -1,5 +1,6 @@
 //! What an instance tells a master about its claims. It insists: otherwise the tasks would wait out their leases.
 
+use crate::host::drain::{self, Work};
 use crate::host::{Deadline, fiber};
 use crate::router;
 use model::access::ADMIN;
@@ -27,7 +28,10 @@ pub fn send(request: &Request) -> Result<()> {
 
 /// The same without waiting for it.
 pub fn post(request: Request) {
-    _ = fiber::spawn("pico_task_report", move || _ = send(&request));
+    _ = fiber::spawn("pico_task_report", move || {
+        let _tracked = drain::track(Work::Request);
+        _ = send(&request);
+    });
 }
 
 /// Takes back a claim that may have been written at the master of `at`, and was not answered.

@@ -4,10 +4,11 @@ use super::batch::{self, Part, RETRY_US};
 use super::master::{self, Master};
 use crate::host::clock;
 use catalog::Setting;
+use catalog::programs::HandlerKind;
 use model::Result;
 use std::rc::Rc;
 use tasks::rules::{self, Interruption, Store};
-use tasks::{Id, SECOND, State};
+use tasks::{Id, SECOND, State, Task};
 
 const HISTORY_US: i64 = 3_600 * SECOND;
 const ROWS_MAX: usize = 512;
@@ -45,7 +46,8 @@ pub fn review(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
     let Some(task) = part.get(id)? else { return Ok(()) };
     let (master, before) = (part.ledger.master, task.state);
     if before == State::Running && task.holder().is_some_and(|worker| master::is_gone(&part.ledger.state, &worker)) {
-        return rules::interrupt(part, &task, Interruption::WorkerGone).map(drop);
+        let by = if was_stopped_with_master(part, &task) { Interruption::Released } else { Interruption::WorkerGone };
+        return rules::interrupt(part, &task, by).map(drop);
     }
     if before == State::Cursor && !super::timetable::is_in_use(&part.ledger.state, &task) {
         return part.write(Some(&task), None);
@@ -56,6 +58,14 @@ pub fn review(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
         part.ledger.due.extend(is_due.then_some(task));
     }
     Ok(())
+}
+
+/// Whether a `compute` was running when this instance last stopped in good order. Its worker may have stopped in the same
+/// way and found no master to tell, as when a whole cluster restarts.
+fn was_stopped_with_master(part: &Part<'_, '_>, task: &Task) -> bool {
+    let handler = part.ledger.state.programs.handler(&task.name);
+    handler.is_some_and(|handler| handler.kind == HandlerKind::Compute)
+        && rules::compute_began_us(task) < part.ledger.master.stopped_us
 }
 
 pub fn forget(part: &mut Part<'_, '_>, id: Id) -> Result<()> {

@@ -57,16 +57,22 @@ impl Drop for Slot {
 /// `picodata.peer.task_end(id, user, milliseconds)`: the task when it is over. Errors: `Timeout`.
 pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
     let (id, by, wait_ms): (Id, RoleId, u64) = decode(call.args())?;
-    let (master, _slot) = (master::get()?, Slot::take()?);
+    let _slot = Slot::take()?;
+    call.reply(&await_end(id, by, Deadline::after_ms(wait_ms))?)
+}
+
+/// The same for a caller on this instance, which has its own `Slot`.
+pub fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let master = master::get()?;
     let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));
-    let answer = await_end(master, &ended, (id, by), Deadline::after_ms(wait_ms));
+    let answer = watch(master, &ended, (id, by), deadline);
     if Rc::strong_count(&ended) == 2 {
         master.awaited.borrow_mut().remove(&id);
     }
-    call.reply(&answer?)
+    answer
 }
 
-fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
+fn watch(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
     let arrival = deadline.min(Deadline::after_ms(ARRIVAL_MS));
     loop {
         master.storage.look_at_lease();
@@ -79,7 +85,10 @@ fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: D
             acks::settle().map_err(|error| Error { code: Code::NotReady, ..error })?;
             return Ok(requests::describe(master, &task, by));
         }
-        if deadline.has_passed() || ended.wait(deadline) == Parked::Cancelled {
+        if fiber::is_cancelled() {
+            return Err(Error::new(Code::Cancelled, format!("cancelled while waiting for task {id}")));
+        }
+        if deadline.has_passed() {
             let doing = match task.state {
                 State::Running => "still runs".into(),
                 _ => format!("still waits for {}", requests::waits_for(master, &master.node.state(), &task)),
@@ -88,6 +97,7 @@ fn await_end(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: D
             let cause = error.map_or_else(String::new, |error| format!(", after {error}"));
             return Err(Error::new(Code::Timeout, format!("task {id} {doing}{cause}")));
         }
+        ended.wait(deadline);
     }
 }
 

@@ -1,0 +1,112 @@
+//! Tracks the work that is running on this instance, so that an orderly stop can refuse new work and wait for the rest.
+//! `admin::shutdown` moves through the phases.
+
+use super::{Deadline, Event, fiber, session};
+use foldhash::HashMap;
+use model::{Code, Error, Result};
+use std::cell::{Cell, RefCell};
+
+/// The kinds of work, in the order in which a stopping instance refuses them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// A call by a client that is connected to this instance.
+    Client,
+    /// A user's program, which can run for long and may need this instance to stay the master.
+    Program,
+    /// Any other request for rows or tasks.
+    Request,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    Serving,
+    /// Refuses `Work::Client`.
+    Draining,
+    /// Also refuses `Work::Program`. Other instances retry those.
+    Paused,
+    /// Refuses all work.
+    Closed,
+}
+
+thread_local! {
+    static PHASE: Cell<Phase> = const { Cell::new(Phase::Serving) };
+    /// The kind and the serial number of each fiber's work.
+    static RUNNING: RefCell<HashMap<usize, (Work, u64)>> = RefCell::default();
+    static LAST: Cell<u64> = const { Cell::new(0) };
+    /// Fires during a stop, when work ends. None before `start`.
+    static ENDED: Cell<Option<&'static Event>> = const { Cell::new(None) };
+}
+
+/// Begins to track calls. After `box.cfg`. Errors: `Storage` when there is no memory.
+pub fn start() -> Result<()> {
+    ENDED.set(Some(Box::leak(Box::new(Event::new()?))));
+    Ok(())
+}
+
+pub fn set_phase(phase: Phase) {
+    PHASE.set(phase);
+}
+
+pub fn is_stopping() -> bool {
+    PHASE.get() != Phase::Serving
+}
+
+/// Whether new work of this kind may begin.
+pub fn accepts(work: Work) -> bool {
+    PHASE.get()
+        < match work {
+            Work::Client => Phase::Draining,
+            Work::Program => Phase::Paused,
+            Work::Request => Phase::Closed,
+        }
+}
+
+/// The error for work that is refused.
+pub fn stopping() -> Error {
+    Error::new(Code::NotReady, "the instance is stopping").with_hint("repeat the call on another instance")
+}
+
+/// The kind of work that the running fiber does, if it is tracked.
+pub fn current() -> Option<Work> {
+    RUNNING.with_borrow(|running| running.get(&fiber::id()).map(|(work, _)| *work))
+}
+
+/// Keeps a fiber's work tracked until it is dropped.
+pub struct Tracked(usize);
+
+impl Drop for Tracked {
+    fn drop(&mut self) {
+        RUNNING.with_borrow_mut(|running| running.remove(&self.0));
+        ENDED.get().filter(|_| is_stopping()).inspect(|ended| ended.notify_all());
+    }
+}
+
+/// Tracks the work of the running fiber. None when it is part of work that is tracked already.
+pub fn track(work: Work) -> Option<Tracked> {
+    let fiber = fiber::id();
+    LAST.set(LAST.get() + 1);
+    let number = RUNNING.with_borrow_mut(|running| running.entry(fiber).or_insert((work, LAST.get())).1);
+    (number == LAST.get()).then(|| Tracked(fiber))
+}
+
+/// Tracks a call that came over a connection. Calls from within the process pass: running work may depend on them.
+///
+/// Errors: `NotReady` when the instance refuses this kind of work.
+pub fn admit(work: Work) -> Result<Option<Tracked>> {
+    if ENDED.get().is_none() || !session::is_connected() {
+        return Ok(None);
+    }
+    match track(work) {
+        Some(_) if !accepts(work) => Err(stopping()),
+        tracked => Ok(tracked),
+    }
+}
+
+/// Waits until the work that is running now has ended and `is_done` holds. Work that begins later does not count.
+/// Returns false when the deadline comes first.
+pub fn await_running(deadline: Deadline, is_done: impl Fn() -> bool) -> bool {
+    let last = LAST.get();
+    let is_running = || RUNNING.with_borrow(|running| running.values().any(|(_, number)| *number <= last));
+    let has_ended = || (!is_running() && is_done()).then_some(());
+    ENDED.get().is_none_or(|ended| ended.wait_until(deadline, "running work", has_ended).is_ok())
+}

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 import pytest
 from harness import wait_until
-from programs import Client, deploy, ended, in_state, refusal, run, submit, user
+from programs import Client, deploy, ended, in_state, notes, refusal, run, submit, user
 
 ROLE = """
 local function store(tx, result) tx.upsert('t', {tx.key, result}, {{'+', 'v', result}}) end
@@ -14,7 +14,7 @@ role.tasks.render = {queue = 'video', apply = store}
 role.tasks.plain = {}
 role.tasks.square = {compute = function(task) fiber.sleep(0.01) return task.args[1] ^ 2 end, apply = store}
 role.tasks.lua = {compute = function(task)
-    return loadstring('local task, fiber, me = ... ' .. task.args[1])(task, fiber, me)
+    return loadstring('local task, fiber, me, note = ... ' .. task.args[1])(task, fiber, me, note)
 end}
 function role.tasks.tick() end
 """
@@ -65,6 +65,61 @@ def test_compute_that_takes_too_long_is_interrupted(db):
     assert "time ran out" in run(db, "w.lua", None, hangs, timeout=0.1, attempts=1)["error"]
     lost = run(db, "w.lua", None, hangs, timeout=0.1, semantics="at_most_once")
     assert (lost["state"], lost["worker"], lost["attempt"]) == ("lost", "i4", 1)
+
+
+def test_cancel_stops_a_compute_before_the_next_task_of_its_key_begins(cluster, db, key, queue):
+    db.call("task.set_queue", queue, {"ordered": True})
+    endless = "while true do note(task.id) pcall(fiber.sleep, 0.01) end"
+    first = submit(db, "w.lua", key, endless, queue=queue)
+    second = submit(db, "w.lua", key, "note(task.id) fiber.sleep(0.1) note(task.id)", queue=queue)
+    wait_until(lambda: first in notes(cluster[3], "w"), "the compute")
+    assert db.call("task.cancel", first)["state"] == "cancelled"
+    assert ended(db, second)["state"] == "done"
+    steps = notes(cluster[3], "w")
+    assert steps[steps.index(second) :] == [second, second]
+
+
+def test_an_upgrade_that_interrupts_a_compute_uses_no_attempt(db):
+    code = "role.tasks.long = {compute = function() if VERSION == '1' then fiber.sleep(1000) end return VERSION end}"
+    db.call("set_setting", "role_drain_s", 1)
+    deploy(db, "renewed", code)
+    task = submit(db, "renewed.long", attempts=1)
+    in_state(db, task, "running")
+    deploy(db, "renewed", code, "2")
+    assert ended(db, task)["result"] == "2"
+
+
+def test_extend_renews_the_lease_for_the_length_that_it_had(db, queue):
+    def lease_s():
+        shown = db.call("task.get", task)
+        return (datetime.fromisoformat(shown["lease_until"]) - datetime.fromisoformat(shown["created_at"])).seconds
+
+    task = submit(db, "w.plain", queue=queue, timeout=3000)
+    token = claim(db, queue, lease=600)[0]["token"]
+    db.call("task.extend", token)
+    assert 600 <= lease_s() < 1200
+    db.call("task.extend", token, 1200)
+    db.call("task.extend", token)
+    assert 1200 <= lease_s() < 3000
+
+
+def test_a_worker_postpones_a_task_without_using_an_attempt(db, queue):
+    submit(db, "w.plain", queue=queue, attempts=1)
+    token = claim(db, queue)[0]["token"]
+    refusal("ARGUMENT", db.call, "task.fail", token, "busy", {"use_attempt": False})
+    assert db.call("task.fail", token, "busy", {"retry_after": 0, "use_attempt": False})["state"] == "waiting"
+    assert db.call("task.fail", claim(db, queue, wait=30)[0]["token"], "no", {"retry_after": 0})["state"] == "dead"
+
+
+def test_waits_end_when_their_connection_has_closed(cluster, db, queue):
+    task = submit(db, "w.plain", queue=queue)
+    leave = """local address, id = ...
+    local gone = require('net.box').connect(address)
+    for _ = 1, 100 do gone:call('picodata.task.wait', {id, {timeout = 3600}}, {is_async = true}) end
+    gone:ping() gone:close()"""
+    for instance in cluster:
+        instance.eval(leave, f"admin:secret@{instance.address}", task)
+    wait_until(lambda: all(waiting_calls(instance) < 100 for instance in cluster), "the waits to end")
 
 
 def test_a_worker_ends_a_task_through_any_instance_with_statements(cluster, db, key):
@@ -187,6 +242,72 @@ def test_schedules_of_a_role_come_and_go_with_its_versions(db):
     assert "nothing" in refusal("ROLE_FAILED", deploy, db, "timed", code, "2", schedules=wrong)
     deploy(db, "timed", code, "2", schedules={"b": {"task": "timed.a", "cron": "0 3 * * *", "zone": "Europe/Berlin"}})
     assert db.sql("SELECT name, zone FROM _pico_schedule WHERE task = 'timed.a'") == [["timed.b", "Europe/Berlin"]]
+
+
+def progress(db, name, columns):
+    return db.sql(f"SELECT {columns} FROM _pico_schedule WHERE name = ?", name)[0]
+
+
+def test_a_schedule_shows_its_runs_and_the_task_that_holds_it_up(cluster, db, queue):
+    db.call("schedule.set", "held", {"task": "w.plain", "queue": queue, "every": 0.05})
+    (first,) = claim(db, queue, wait=30)
+    db.call("task.fail", first["token"], "later", {"retry_after": 1000})
+    wait_until(lambda: progress(db, "held", "skipped")[0] > 2, "skipped periods")
+    columns = "last_task, last_run_at < last_skipped_at, last_run_at < next_run_at, problem"
+    *shown, problem = progress(cluster[1], "held", columns)
+    assert shown == [first["id"], True, True] and first["id"] in problem and "next attempt" in problem
+    assert sum(instance.log().count("schedule held skips periods") for instance in cluster) == 1
+    refusal("IN_USE", db.call, "schedule.run", "held")
+    db.call("schedule.drop", "held")
+
+
+def test_a_schedule_of_a_role_is_paused_and_run_by_hand(db):
+    code, schedules = "function role.tasks.a() end", {"a": {"task": "halted.a", "every": 0.05, "missed": "all"}}
+    deploy(db, "halted", code, schedules=schedules)
+    db.call("schedule.pause", "halted.a")
+    deploy(db, "halted", code, "2", schedules=schedules)
+    assert progress(db, "halted.a", "paused, next_run_at") == [True, None]
+    fired = periods(db, "halted.a")
+    task = wait_until(lambda: db.call("schedule.run", "halted.a"), "the last period to end")["id"]
+    assert ended(db, task)["state"] == "done"
+    run(db, "w.tick", delay=0.2)
+    assert (len(periods(db, "halted.a")), progress(db, "halted.a", "last_task")) == (len(fired) + 1, [task])
+    db.call("schedule.resume", "halted.a")
+    resumed = wait_until(lambda: periods(db, "halted.a")[len(fired) + 1 :], "periods")
+    assert resumed[0] - periods(db, "halted.a")[len(fired)] > timedelta(seconds=0.1)
+    db.call("role.drop", "halted")
+    for function in ("pause", "resume", "run"):
+        refusal("NO_SUCH_TASK", db.call, f"schedule.{function}", "halted.a")
+
+
+def test_a_role_is_unhealthy_while_the_table_of_its_schedule_is_missing(db):
+    db.sql("CREATE TABLE books (id INT PRIMARY KEY)")
+    schedules = {"a": {"task": "closing.a", "every": 0.05, "table": "books", "key": 1}}
+    deploy(db, "closing", "function role.tasks.a() end", schedules=schedules)
+    db.sql("ALTER TABLE books RENAME TO ledgers")
+    status = db.call("role.status", "closing")
+    assert status["state"] == "unhealthy" and "books" in status["broken_schedules"][0]
+    assert "books" in progress(db, "closing.a", "problem")[0]
+    fired = len(periods(db, "closing.a"))
+    db.sql("CREATE TABLE books (id INT PRIMARY KEY)")
+    wait_until(lambda: len(periods(db, "closing.a")) > fired + 1, "periods")
+    assert db.call("role.status", "closing")["state"] == "healthy"
+    db.call("role.drop", "closing")
+
+
+def test_the_limit_of_schedules_holds_for_roles(workshop):
+    db = workshop.cluster(1).start()[0]
+
+    def deploy_with(name, count, version="1"):
+        schedules = {f"s{n}": {"task": f"{name}.a", "cron": "@yearly"} for n in range(count)}
+        return deploy(db, name, "function role.tasks.a() end", version, schedules=schedules)
+
+    for name in "abcd":
+        deploy_with(name, 250)
+    assert "1001" in refusal("LIMIT_EXCEEDED", deploy_with, "e", 1)
+    refusal("LIMIT_EXCEEDED", db.call, "schedule.set", "s", {"task": "a.a", "every": 1})
+    deploy_with("a", 250, "2")
+    assert db.sql("SELECT count(next_run_at) FROM _pico_schedule") == [[1000]]
 
 
 def test_a_wrong_schedule_is_named(db):

@@ -137,7 +137,7 @@ def test_failures_are_retried_as_the_handler_says(db, key):
     task = run(db, "w.lua", key, "if tx.attempt < 4 then tx.retry(0.01) end return tx.attempt")
     assert (task["result"], value(db, key)) == (4, 1)
     assert run(db, "w.lua", key, "assert(tx.attempt == 2)")["state"] == "done"
-    assert run(db, "w.lua", key, "tx.retry(0)")["attempt"] == 10
+    assert run(db, "w.lua", key, "tx.retry()", attempts=1)["state"] == "dead"
     assert run(db, "w.lua", key, "error('once')", semantics="at_most_once")["attempt"] == 1
     dead = run(db, "w.lua", key, "if tx.get('t', tx.key).rows[1][2] < 9 then tx.give_up('poor') end")
     assert (dead["state"], dead["attempt"]) == ("dead", 1) and "poor" in dead["error"]
@@ -146,6 +146,54 @@ def test_failures_are_retried_as_the_handler_says(db, key):
     assert ended(db, dead["id"])["state"] == "done"
     refusal("IN_USE", db.call, "task.retry", dead["id"])
     assert db.call("task.cancel", dead["id"])["state"] == "done"
+
+
+@pytest.mark.parametrize("semantics", ["exactly_once", "at_most_once"])
+def test_a_handler_that_asks_to_run_later_uses_no_attempt(db, key, semantics):
+    task = run(db, "w.lua", key, "if tx.attempt <= 12 then tx.retry(0) end", attempts=1, semantics=semantics)
+    assert (task["state"], task["attempt"], task.get("errors"), value(db, key)) == ("done", 13, None, 1)
+
+
+def test_failed_attempts_are_kept_and_logged(cluster, db, key):
+    task = run(db, "w.lua", key, "error('jam ' .. tx.attempt, 0)", attempts=2)
+    errors = [(failed["attempt"], failed["error"]) for failed in task["errors"]]
+    assert errors == [(1, "PROCEDURE: jam 1"), (2, "PROCEDURE: jam 2")]
+    assert db.sql("SELECT state, attempt FROM _pico_task WHERE id = ?", task["id"]) == [["dead", 2]]
+
+    def lines():
+        return [line for instance in cluster for line in instance.log().splitlines() if task["id"] in line]
+
+    failed, dead = wait_until(lambda: len(lines()) == 2 and lines(), "two lines in the log")
+    assert "w.lua" in failed and "attempt 1 failed" in failed and "jam 1" in failed
+    assert "is dead after attempt 2" in dead and "jam 2" in dead
+
+
+def test_lists_of_tasks_are_cancelled_and_retried(db, key):
+    tasks = [submit(db, "w.echo", None, n, delay=1000) for n in range(5)]
+    assert [task["state"] for task in db.call("task.cancel", tasks)] == ["cancelled"] * 5
+    *retried, unknown = db.call("task.retry", [*tasks, "0" * 32])
+    assert ([task["id"] for task in retried], unknown["code"]) == (tasks, "NO_SUCH_TASK")
+    assert [ended(db, task)["result"] for task in tasks] == list(range(5))
+    assert db.call("task.cancel", []) == []
+    refusal("ARGUMENT", db.call, "task.cancel", [tasks[0], 7])
+    refusal("LIMIT_EXCEEDED", db.call, "task.cancel", tasks * 201)
+
+
+def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
+    cause, near, far = apart(db, key)
+    db.call("task.set_queue", "steps", {"ordered": True, "waiting_max": 20})
+    code = """local ids = {}
+    for n = 1, 30 do ids[n] = tx.submit{task = 'w.add', table = 't', key = %d, args = {1}, queue = 'steps'}.id end
+    return ids"""
+    for target in (near, far):
+        tasks = run(db, "w.lua", cause, code % target)["result"]
+        assert [ended(db, task)["result"] for task in tasks] == list(range(1, 31))
+    rows = ", ".join([f"('w.add', 't', '[{far}]', '[1]', 'steps')"] * 30)
+    insert = (
+        f"INSERT INTO _pico_task (task, on_table, key, args, queue) VALUES ('w.echo', 't', '[{cause}]', '[1]', 'steps')"
+    )
+    tasks = db.sql(f"{insert}, {rows} RETURNING id")[1:]
+    assert [ended(db, task)["result"] for (task,) in tasks] == list(range(31, 61))
 
 
 def test_tasks_wait_for_their_time_expire_and_are_cancelled(db, key):

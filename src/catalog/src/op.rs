@@ -267,6 +267,7 @@ impl Op {
             Op::RaiseFormat { format } => *format,
             Op::ChangePlacement { .. } | Op::Upkeep(_) => TIERS,
             Op::Join { instance, .. } if instance.succeeds.is_some() => TIERS,
+            Op::Programs(ProgramChange::PauseSchedule { .. }) => FORMAT_7,
             Op::Programs(_) => PROGRAMS,
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
             Op::ChangeAccess { .. } => ACCESS,

@@ -87,6 +87,9 @@ const FOR_USERS: &[(&str, Handler, Admission)] = &[
     ("picodata.task.resume", tasks::admin::resume, access::operator),
     ("picodata.schedule.set", tasks::admin::set_schedule, access::operator),
     ("picodata.schedule.drop", tasks::admin::drop_schedule, access::operator),
+    ("picodata.schedule.pause", tasks::admin::pause_schedule, access::operator),
+    ("picodata.schedule.resume", tasks::admin::resume_schedule, access::operator),
+    ("picodata.schedule.run", tasks::admin::run_schedule, access::operator),
 ];
 
 const FOR_INSTANCES: &[(&str, Handler)] = &[
@@ -100,6 +103,7 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (router::tasks::DOOR, tasks::requests::serve),
     (tasks::waiting::END_DOOR, tasks::waiting::serve_end),
     (tasks::waiting::OFFER_DOOR, tasks::waiting::serve_offer),
+    (tasks::compute::STOP_DOOR, tasks::compute::serve_stop),
     (roles::APPLIED_DOOR, roles::serve_applied),
     (roles::call::DOOR, roles::call::serve_peer),
     (query::running::LIST_DOOR, query::running::serve_peer_list),

@@ -10,7 +10,8 @@
 //! pick     the next task of the queue whose turn it is
 //! ```
 
-use crate::{Id, QUEUES_MAX, Queue, SECOND, State, Task, Token, Worker};
+use crate::outbox::Outbox;
+use crate::{CLOCK_CORRECTION_US, Id, QUEUES_MAX, Queue, SECOND, State, Task, Token, Worker};
 use foldhash::fast::FixedState;
 use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
@@ -143,7 +144,10 @@ pub struct Agenda {
     pass: u64,
     bytes: Tally,
     outgoing_bytes: Tally,
+    outbox: Outbox,
     arrived_us: i64,
+    /// The last arrival by the right time, while `arrived_us` is far ahead of it.
+    corrected_us: i64,
     /// The latest arrival among the rows that were read.
     inherited_us: i64,
     /// Tasks whose tokens were given out by another master.
@@ -203,6 +207,7 @@ impl Agenda {
         self.unread.retain(|bucket| owns(*bucket));
         self.bytes.retain(owns);
         self.outgoing_bytes.retain(owns);
+        self.outbox.retain(stays);
         self.cursors.retain(stays);
         self.confirmed.retain(stays);
         self.claims.retain(|(_, id)| stays(id));
@@ -259,6 +264,9 @@ impl Agenda {
         if new.is_none_or(|new| new.nonce != task.nonce || new.state == State::Done) {
             self.inherited_tokens.remove(&task.id());
         }
+        if task.state == State::Outgoing && new.is_none() {
+            self.errands.0.extend(self.outbox.line(task).next().map(|next| (0, next)));
+        }
         let ends = !task.state.is_over() && new.is_some_and(|new| new.state.is_over());
         if ends && let Some(backlog) = self.queues.get_mut(task.queue()) {
             self.timers.0.extend(backlog.first_of(task.home).map(|next| (0, next)));
@@ -275,6 +283,9 @@ impl Agenda {
         self.bytes.add(bucket, sign * task.bytes() as isize);
         if task.state == State::Outgoing {
             self.outgoing_bytes.add(bucket, sign * task.bytes() as isize);
+            if self.is_ordered(task.queue()) {
+                self.outbox.note(task, is_there);
+            }
         }
         self.note_times(task, is_there);
         if !matches!(task.state, State::Waiting | State::Running) {
@@ -315,6 +326,25 @@ impl Agenda {
         if is_due { self.timers.note(task.expiry_us(), task.id(), true) } else { self.note_times(task, true) }
     }
 
+    fn is_ordered(&self, queue: &str) -> bool {
+        self.settings.get(queue).is_some_and(|settings| settings.ordered)
+    }
+
+    /// The follow-ups that are to be delivered after this row, one after the other. None when it has to wait for an
+    /// earlier one: it is due again when it is the first.
+    ///
+    /// Errors: `NotReady` while the order is not known.
+    pub fn followers(&self, row: &Task, count_max: usize) -> Result<Option<Vec<Id>>> {
+        if row.state != State::Outgoing || !self.is_ordered(row.queue()) {
+            return Ok(Some(Vec::new()));
+        }
+        if !self.knows(Id { home: row.home, number: i64::MAX }) {
+            return Err(still_reading());
+        }
+        let mut line = self.outbox.line(row);
+        Ok((line.next() == Some(row.id())).then(|| line.take(count_max).collect()))
+    }
+
     fn backlog(&mut self, queue: &str) -> Option<&mut Backlog> {
         if !self.queues.contains_key(queue) {
             let settings = self.settings.get(queue).copied().unwrap_or_default();
@@ -344,7 +374,12 @@ impl Agenda {
             }
         }
         self.arrived_us = now_us.max(self.arrived_us.max(self.inherited_us) + 1);
-        Ok(self.arrived_us)
+        if ordered || self.arrived_us - now_us <= CLOCK_CORRECTION_US {
+            return Ok(self.arrived_us);
+        }
+        // The clock was far ahead. Only ordered queues have to go on from there.
+        self.corrected_us = now_us.max(self.corrected_us + 1);
+        Ok(self.corrected_us)
     }
 
     /// Lets a waiting task be picked that is due and can not be lost any more.

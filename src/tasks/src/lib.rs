@@ -16,7 +16,9 @@
 
 pub mod agenda;
 mod cron;
+mod details;
 mod id;
+mod outbox;
 pub mod payload;
 mod queue;
 pub mod request;
@@ -28,6 +30,7 @@ pub mod table;
 mod task;
 
 pub use agenda::Agenda;
+pub use details::{Details, FailedAttempt};
 pub use id::{Id, Token};
 pub use queue::{DEFAULT_QUEUE, QUEUES_MAX, Queue, QueueChange};
 pub use schedule::Schedule;
@@ -37,3 +40,5 @@ pub use task::{State, Task, Worker};
 pub const MS: i64 = 1_000;
 pub const SECOND: i64 = 1_000 * MS;
 pub const DAY_S: f64 = 86_400.0;
+/// A clock that goes back by more than this was wrong before, and has been corrected. Cron draws the same line.
+const CLOCK_CORRECTION_US: i64 = 3 * 3_600 * SECOND;

@@ -41,6 +41,7 @@ pub enum Request {
         at: Id,
         nonce: i64,
     },
+    /// A `lease_ms` of 0, from format 7 on, stands for the length that the lease had.
     Extend {
         token: Token,
         lease_ms: u64,
@@ -77,6 +78,10 @@ pub enum Request {
         receipt: Id,
         operation: ByteBuf,
     },
+    /// Answers the `schedule::Status` of the schedule with this cursor. From format 7 on.
+    ScheduleStatus(Id),
+    /// Submits the task of the schedule with this cursor now. From format 7 on.
+    RunSchedule(Id),
 }
 
 impl Request {
@@ -86,6 +91,7 @@ impl Request {
             Request::Submit(task) => task.id(),
             Request::Deliver { outgoing, .. } => outgoing.link().unwrap_or(outgoing.id()),
             Request::Get(id) | Request::Cancel(id) | Request::Retry(id) | Request::Exists(id) => *id,
+            Request::ScheduleStatus(cursor) | Request::RunSchedule(cursor) => *cursor,
             Request::Claim { .. } => Id::MIN,
             Request::Unclaim { at, .. } | Request::Transact { at, .. } | Request::Once { receipt: at, .. } => *at,
             Request::Extend { token, .. } | Request::Finish { token, .. } | Request::Fail { token, .. } => token.id,
@@ -97,7 +103,7 @@ impl Request {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Request::Submit(task) => task.idempotency_key.is_some(),
-            Request::Claim { .. } | Request::Run(_) | Request::Transact { .. } => false,
+            Request::Claim { .. } | Request::Run(_) | Request::Transact { .. } | Request::RunSchedule(_) => false,
             // The first one voids what the second would need.
             Request::Retry(_) | Request::Fail { .. } => false,
             _ => true,

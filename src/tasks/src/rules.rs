@@ -6,6 +6,7 @@ use crate::{Id, MS, SECOND, State, Task, Token, Worker, payload};
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The pauses between attempts grow threefold from the first to the longest.
 const PAUSE_FIRST_US: i64 = SECOND;
@@ -38,6 +39,9 @@ pub struct Failure {
     pub retry_after_ms: Option<u64>,
     /// Further attempts are of no use.
     pub is_final: bool,
+    /// Nothing failed: the handler asks to run again after `retry_after_ms`. Sent from format 7 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_postponed: bool,
 }
 
 impl From<Error> for Failure {
@@ -87,15 +91,21 @@ pub fn submit(store: &mut impl Store, task: &Task) -> Result<Task> {
     }
 }
 
-/// Submits a task as part of a transaction in the bucket of `cause`. What can not be submitted here and now is written
-/// beside the cause, and delivered later.
-pub fn follow_up(store: &mut impl Store, cause: Id, task: &Task) -> Result<()> {
-    if submit(store, task).is_ok() {
-        return Ok(());
+/// Submits tasks as part of a transaction in the bucket of `cause`. Those that can not be submitted here and now are
+/// written beside the cause with rising times, and delivered later.
+pub fn follow_ups(store: &mut impl Store, cause: Id, tasks: &[Task]) -> Result<()> {
+    let mut deferred = BTreeSet::new();
+    for (created_us, task) in (store.now_us()..).zip(tasks) {
+        // It must not overtake an earlier one with its key and queue.
+        let line = (task.home, task.queue());
+        if deferred.contains(&line) || submit(store, task).is_err() {
+            deferred.insert(line);
+            let beside = Id { home: cause.home, number: store.random() };
+            let outgoing = Task { state: State::Outgoing, created_us, ..task.clone() };
+            store.write(None, Some(&outgoing.with_id(beside).with_link(Some(task.id()))))?;
+        }
     }
-    let beside = Id { home: cause.home, number: store.random() };
-    let outgoing = Task { state: State::Outgoing, created_us: store.now_us(), ..task.clone() };
-    store.write(None, Some(&outgoing.with_id(beside).with_link(Some(task.id()))))
+    Ok(())
 }
 
 /// Takes a follow-up in at its own bucket. May be repeated: the row is kept until `unlink`.
@@ -126,13 +136,15 @@ pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
 
 /// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout counts.
 pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, lease_ms: Option<u64>) -> Result<Task> {
+    let asked_ms = lease_ms.filter(|_| worker.incarnation.is_none());
     let lease_ms =
         lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
     let until_us = store.now_us() + lease_ms as i64 * MS;
     change(store, task, |task| {
         (task.state, task.at_us, task.nonce) = (State::Running, until_us, Some(nonce));
         (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
-        task.attempt += 1;
+        task.attempt = task.attempt.saturating_add(1);
+        task.edit_details(|details| details.lease_ms = asked_ms);
     })
 }
 
@@ -144,6 +156,9 @@ pub fn compute_began_us(task: &Task) -> i64 {
 /// Takes back a `start` of which no worker has heard.
 pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
     let task = holder(store, token)?;
+    if task.is_cancelling() {
+        return cancel(store, task).map(drop);
+    }
     let waiting = Task { state: State::Waiting, at_us: 0, attempt: task.attempt.saturating_sub(1), ..unclaimed(&task) };
     store.write(Some(&task), Some(&waiting))
 }
@@ -155,23 +170,32 @@ pub fn holder(store: &mut impl Store, token: Token) -> Result<Task> {
     store.get(token.id)?.filter(|task| task.nonce == Some(token.nonce)).ok_or_else(|| stale(token.id))
 }
 
-fn stale(id: Id) -> Error {
+/// The error for a token that does not count.
+pub fn stale(id: Id) -> Error {
     Error::new(Code::StaleToken, format!("the token does not count for task {id} any more"))
         .with_hint("the task has ended, was cancelled or was given to another worker: leave it")
 }
 
-/// Has the lease of an attempt end this long from now. Errors: `StaleToken` when the task is over.
-pub fn extend(store: &mut impl Store, task: &Task, lease_ms: u64) -> Result<Task> {
+/// Has the lease of an attempt end this long from now. Without `lease_ms` it is renewed for the length that it had.
+///
+/// Errors: `StaleToken` when the task is over.
+pub fn extend(store: &mut impl Store, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
     if task.state.is_over() {
         return Err(stale(task.id()));
     }
-    let until_us = store.now_us() + lease_ms as i64 * MS;
-    change(store, task, |task| (task.state, task.at_us) = (State::Running, until_us))
+    let asked_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
+    let until_us = store.now_us() + asked_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
+    change(store, task, |task| {
+        // A claim of an older build has not stored its length.
+        let until_us = if lease_ms.is_none() { until_us.max(task.at_us) } else { until_us };
+        (task.state, task.at_us) = (State::Running, until_us);
+        task.edit_details(|details| details.lease_ms = asked_ms);
+    })
 }
 
 /// A waiting task as it is while its handler runs without a claim. This version of the row is never written.
 pub fn unclaimed(task: &Task) -> Task {
-    Task { attempt: task.attempt + 1, nonce: None, worker: None, incarnation: None, ..task.clone() }
+    Task { attempt: task.attempt.saturating_add(1), nonce: None, worker: None, incarnation: None, ..task.clone() }
 }
 
 /// Writes `done` over `old`, in the transaction of the attempt's effects.
@@ -194,20 +218,36 @@ pub fn fail(store: &mut impl Store, old: &Task, attempt: Task, failure: &Failure
     if old.state == State::Done {
         return Err(stale(old.id()));
     }
+    if old.is_cancelling() {
+        return cancel(store, old.clone());
+    }
     let failed = after_failure(store, Task { nonce: None, strikes: 0, ..attempt }, failure);
     store.write(Some(old), Some(&failed)).map(|()| failed)
 }
 
-fn after_failure(store: &mut impl Store, task: Task, failure: &Failure) -> Task {
-    let error = Some(shortened(&failure.message));
-    if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
-        return Task { state: State::Dead, at_us: store.now_us(), error, ..task };
+/// The task with one more attempt to spare, because the last one was no failure.
+fn with_attempt_refunded(mut task: Task) -> Task {
+    task.attempts_max = task.attempts_max.saturating_add(1);
+    task.edit_details(|details| details.uncounted = details.uncounted.saturating_add(1));
+    task
+}
+
+fn after_failure(store: &mut impl Store, mut task: Task, failure: &Failure) -> Task {
+    let (error, now_us, attempt) = (Some(shortened(&failure.message)), store.now_us(), task.attempt);
+    if let Some(pause_ms) = failure.retry_after_ms.filter(|_| failure.is_postponed && !failure.is_final) {
+        let at_us = now_us + pause_ms as i64 * MS;
+        return Task { state: State::Waiting, at_us, error, ..with_attempt_refunded(task) };
     }
-    let usual_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(task.attempt.saturating_sub(1)));
+    task.edit_details(|details| details.note_error(attempt, now_us, &failure.message));
+    if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
+        return Task { state: State::Dead, at_us: now_us, error, ..task };
+    }
+    let failures = attempt.saturating_sub(task.uncounted());
+    let usual_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
     let usual_us = usual_us.min(PAUSE_MAX_US * 4 / 5);
     let jittered_us = usual_us + store.random().rem_euclid(usual_us / 4);
     let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MS);
-    Task { state: State::Waiting, at_us: store.now_us() + pause_us, error, ..task }
+    Task { state: State::Waiting, at_us: now_us + pause_us, error, ..task }
 }
 
 /// What cut a running attempt short. Its token counts until the task is given to another worker.
@@ -222,6 +262,9 @@ pub enum Interruption {
 
 /// Ends a running attempt of which nothing is known.
 pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result<Task> {
+    if old.is_cancelling() {
+        return cancel(store, old.clone());
+    }
     let what = match by {
         Interruption::LeaseOver => "ran out of time",
         Interruption::WorkerGone => "lost its instance",
@@ -235,10 +278,10 @@ pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result
         _ if task.at_most_once => Task { state: State::Lost, at_us: now_us, ..task },
         _ if strikes > SUSPECT_STRIKES => buried(task, now_us),
         Interruption::LeaseOver => {
-            after_failure(store, task, &Failure { message, retry_after_ms: Some(0), is_final: false })
+            after_failure(store, task, &Failure { message, retry_after_ms: Some(0), ..Failure::default() })
         }
         // That is no failure of the task, and uses up none of its attempts.
-        _ => Task { state: State::Waiting, at_us: 0, attempts_max: task.attempts_max + 1, ..task },
+        _ => Task { state: State::Waiting, at_us: 0, ..with_attempt_refunded(task) },
     };
     store.write(Some(old), Some(&new)).map(|()| new)
 }
@@ -289,7 +332,16 @@ pub fn cancel(store: &mut impl Store, task: Task) -> Result<Task> {
         return Ok(task);
     }
     let now_us = store.now_us();
-    change(store, &task, |task| (task.state, task.at_us, task.nonce) = (State::Cancelled, now_us, None))
+    change(store, &task, |task| {
+        (task.state, task.at_us, task.nonce) = (State::Cancelled, now_us, None);
+        task.edit_details(|details| details.is_cancelling = false);
+    })
+}
+
+/// Marks a running task to be cancelled when its attempt ends, in whatever way. Until then it keeps its place in an ordered
+/// queue and under `running_max`.
+pub fn begin_cancel(store: &mut impl Store, task: &Task) -> Result<Task> {
+    change(store, task, |task| task.edit_details(|details| details.is_cancelling = true))
 }
 
 /// Has a task begin at once; one that is over, with all its attempts.
@@ -303,6 +355,8 @@ pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
             change(store, task, |task| {
                 (task.state, task.at_us, task.created_us) = (State::Waiting, 0, created_us);
                 (task.attempt, task.strikes, task.nonce, task.expires_us) = (0, 0, None, None);
+                task.attempts_max = task.attempts_max.saturating_sub(task.uncounted()).max(1);
+                task.edit_details(|details| (details.uncounted, details.is_cancelling) = (0, false));
             })
         }
         state => {

@@ -1,10 +1,17 @@
 //! Schedules. The catalog has their definitions; the last period of each is a row beside its tasks, the cursor, which
-//! only moves forwards, and in one transaction with the task of that period.
+//! moves in one transaction with the task of that period.
+//!
+//! When the clock goes back, no period fires twice, and the schedule does not fall silent:
+//!
+//! ```text
+//! up to 3 hours   the cursor stays. Periods that a jump forwards had left out fire when their time comes again
+//! further         the cursor goes back too. If the clock later jumps past where it was, it goes on from there
+//! ```
 
 use crate::cron::Cron;
 use crate::id::hash;
 use crate::rules::{self, Store};
-use crate::{DAY_S, Home, Id, MS, Policy, SECOND, State, Submission, Task};
+use crate::{CLOCK_CORRECTION_US, DAY_S, Home, Id, MS, Policy, SECOND, State, Submission, Task};
 use model::options::Options;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result, RoleId, TableId};
@@ -15,6 +22,9 @@ use std::sync::Arc;
 const GRACE_US: i64 = 5 * SECOND;
 /// The catalog holds them on every instance.
 const ARGS_BYTES_MAX: usize = 8 << 10;
+/// One outage counts as this many skipped periods at most: those of cron have to be found one by one.
+const COUNTED_MAX: usize = 1_000;
+const REWINDS_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timing {
@@ -85,12 +95,51 @@ impl Schedule {
         hash(name) ^ self.since_us
     }
 
+    /// The id of its cursor. `home` is that of the schedule's key, if it has one.
+    pub fn cursor(&self, name: &str, home: Option<Home>) -> Id {
+        Id { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
+    }
+
     /// This definition in the place of an earlier one. With the same periods and key it goes on where that one is.
     pub fn replacing(&self, earlier: Option<&Schedule>) -> Schedule {
         let is_alike =
             |other: &&Schedule| other.timing == self.timing && other.submission.place == self.submission.place;
         Schedule { since_us: earlier.filter(is_alike).unwrap_or(self).since_us, ..self.clone() }
     }
+}
+
+/// The part of a cursor beside its last period and task. Stored as an array: new fields go last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// When the last task was submitted.
+    pub last_run_us: Option<i64>,
+    pub skipped: u64,
+    pub last_skipped_us: Option<i64>,
+    /// No period strictly between these times has fired, because the cursor jumped over them.
+    gap: Option<(i64, i64)>,
+    /// Where the cursor was when it followed the clock back.
+    rewound_from_us: Vec<i64>,
+}
+
+/// The progress of a schedule as `_pico_schedule` shows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub next_run_us: Option<i64>,
+    pub last_run_us: Option<i64>,
+    pub last_task: Option<Id>,
+    pub skipped: u64,
+    pub last_skipped_us: Option<i64>,
+    /// Why periods do not run now.
+    pub problem: Option<String>,
+}
+
+/// A cursor while it is worked on.
+#[derive(Clone, PartialEq)]
+struct Cursor {
+    period_us: i64,
+    task: Option<Id>,
+    progress: Progress,
 }
 
 /// When a schedule is to be looked at again.
@@ -107,6 +156,10 @@ pub struct Plan {
     pub name: String,
     pub schedule: Arc<Schedule>,
     pub cursor: Id,
+    /// Periods pass without tasks.
+    pub is_paused: bool,
+    /// False while the store drops a cursor's `Progress`: without it a cursor that went back could fire periods twice.
+    pub may_rewind: bool,
     table_id: Option<TableId>,
     cron: Option<Cron>,
 }
@@ -118,10 +171,8 @@ impl Plan {
             Timing::Cron { line, zone } => Some(Cron::parse(line, zone)?),
             Timing::Every { .. } => None,
         };
-        let table_id = home.map(|home| home.table);
-        let home = home.map_or(hash(name), |home| home.hash as i64);
-        let cursor = Id { home, number: schedule.cursor_number(name) };
-        Ok(Plan { name: name.to_owned(), schedule, cursor, table_id, cron })
+        let (table_id, cursor) = (home.map(|home| home.table), schedule.cursor(name, home));
+        Ok(Plan { name: name.to_owned(), schedule, cursor, is_paused: false, may_rewind: true, table_id, cron })
     }
 
     /// The first period that is later than this time; `i64::MAX` when none comes.
@@ -148,36 +199,166 @@ impl Plan {
         period_us
     }
 
+    fn cursor_of(&self, row: Option<&Task>) -> Cursor {
+        Cursor {
+            period_us: row.map_or(self.schedule.since_us, |row| row.at_us),
+            task: row.and_then(Task::link),
+            progress: row.and_then(|row| row.details.as_ref()?.progress.clone()).unwrap_or_default(),
+        }
+    }
+
+    fn save(&self, store: &mut impl Store, old: Option<&Task>, cursor: &Cursor) -> Result<()> {
+        if *cursor == self.cursor_of(old) {
+            return Ok(());
+        }
+        let mut row =
+            Task { state: State::Cursor, name: self.name.clone(), at_us: cursor.period_us, ..Task::default() };
+        row.edit_details(|details| details.progress = Some(cursor.progress.clone()));
+        store.write(old, Some(&row.with_id(self.cursor).with_link(cursor.task)))
+    }
+
+    /// The first period that has neither fired nor been given up.
+    fn next_period(&self, cursor: &Cursor, now_us: i64) -> i64 {
+        let gap = cursor.progress.gap.filter(|(_, end_us)| now_us < *end_us);
+        let in_gap =
+            gap.and_then(|(start_us, end_us)| Some(self.period_after(start_us)).filter(|at_us| *at_us < end_us));
+        in_gap.unwrap_or_else(|| self.period_after(cursor.period_us))
+    }
+
+    /// Moves the cursor after a correction of the clock, and back when the correction turns out to be the mistake.
+    fn follow_clock(&self, cursor: &mut Cursor, now_us: i64) {
+        let Cursor { period_us, progress, .. } = cursor;
+        if self.may_rewind && *period_us - now_us > CLOCK_CORRECTION_US {
+            progress.rewound_from_us.insert(0, *period_us);
+            progress.rewound_from_us.truncate(REWINDS_MAX);
+            *period_us = progress.gap.take().map_or(now_us, |(start_us, _)| start_us.min(now_us));
+            progress.last_skipped_us.take_if(|at_us| *at_us > now_us);
+        } else if let Some(from_us) =
+            progress.rewound_from_us.iter().copied().filter(|from_us| *from_us <= now_us).max()
+        {
+            if now_us - self.period_after(*period_us) > GRACE_US {
+                (*period_us, progress.gap) = ((*period_us).max(from_us), None);
+            }
+            progress.rewound_from_us.retain(|from_us| *from_us > now_us);
+        }
+    }
+
+    /// Moves the cursor to a period, past those from `first_us` on.
+    fn advance(cursor: &mut Cursor, first_us: i64, period_us: i64) {
+        let gap = &mut cursor.progress.gap;
+        if period_us < cursor.period_us {
+            return gap.iter_mut().for_each(|(start_us, _)| *start_us = period_us);
+        }
+        // A clock that is still wrong must not replace its own jump by the small gap of a busy moment.
+        let gives_way = |(start_us, end_us): (i64, i64)| {
+            end_us - start_us < period_us - cursor.period_us || period_us - end_us > CLOCK_CORRECTION_US
+        };
+        if first_us < period_us && gap.is_none_or(gives_way) {
+            *gap = Some((cursor.period_us, period_us));
+        }
+        cursor.period_us = period_us;
+    }
+
+    /// The last task, if it keeps the next one from being submitted.
+    fn blocker(&self, store: &mut impl Store, cursor: &Cursor) -> Result<Option<Task>> {
+        let last = cursor.task.filter(|_| !self.schedule.overlap).map(|id| store.get(id)).transpose()?.flatten();
+        Ok(last.filter(|task| !task.state.is_over()))
+    }
+
+    fn submit(&self, store: &mut impl Store, usual: &Policy, cursor: &mut Cursor, period_us: i64) -> Result<Task> {
+        let (schedule, now_us, numbers) = (&self.schedule, store.now_us(), [self.cursor.home, store.random()]);
+        let task = schedule.submission.clone().into_task(usual, None, schedule.owner, now_us, numbers);
+        let idempotency_key = Some(format!("{}@{}", self.name, format_timestamp(period_us, true)));
+        let task = rules::submit(store, &Task { idempotency_key, table_id: self.table_id, ..task })?;
+        (cursor.task, cursor.progress.last_run_us) = (Some(task.id()), Some(now_us));
+        Ok(task)
+    }
+
     /// Fires the next period if it has come. `usual` is the policy of the handler.
     ///
     /// Errors: `QueueFull`, which leaves the period to the next time.
     pub fn fire(&self, store: &mut impl Store, usual: &Policy) -> Result<Next> {
-        let (schedule, now_us) = (&self.schedule, store.now_us());
-        let old = store.get(self.cursor)?;
-        let first_us = self.period_after(old.as_ref().map_or(schedule.since_us, |cursor| cursor.at_us));
-        if first_us > now_us {
-            return Ok(Next::At(first_us));
-        }
-        let period_us = if schedule.missed == Missed::All { first_us } else { self.last_period(first_us, now_us) };
-        let mut last = old.as_ref().and_then(Task::link);
-        let before = last.filter(|_| !schedule.overlap).map(|id| store.get(id)).transpose()?.flatten();
-        match before.filter(|task| !task.state.is_over()) {
+        let (old, now_us) = (store.get(self.cursor)?, store.now_us());
+        let mut cursor = self.cursor_of(old.as_ref());
+        self.follow_clock(&mut cursor, now_us);
+        let first_us = self.next_period(&cursor, now_us);
+        let awaited = match first_us <= now_us {
+            true if self.is_paused => {
+                Self::advance(&mut cursor, first_us, self.last_period(first_us, now_us));
+                None
+            }
+            true => self.take_period(store, usual, &mut cursor, first_us)?,
+            false => None,
+        };
+        self.save(store, old.as_ref(), &cursor)?;
+        Ok(awaited.map_or_else(|| Next::At(self.next_period(&cursor, now_us)), Next::After))
+    }
+
+    /// Runs or skips periods from `first_us` on, which has come. Returns the task that it has to wait for instead.
+    fn take_period(
+        &self,
+        store: &mut impl Store,
+        usual: &Policy,
+        cursor: &mut Cursor,
+        first_us: i64,
+    ) -> Result<Option<Id>> {
+        let (missed, now_us) = (self.schedule.missed, store.now_us());
+        let period_us = if missed == Missed::All { first_us } else { self.last_period(first_us, now_us) };
+        let runs = match self.blocker(store, cursor)? {
             // Missed periods run one after the other.
-            Some(task) if schedule.missed == Missed::All && self.was_missed(period_us, &task, now_us) => {
-                return Ok(Next::After(task.id()));
+            Some(task) if missed == Missed::All && self.was_missed(period_us, &task, now_us) => {
+                return Ok(Some(task.id()));
             }
-            Some(_) => {}
-            None if schedule.missed == Missed::None && now_us - period_us > GRACE_US => {}
-            None => {
-                let numbers = [self.cursor.home, store.random()];
-                let task = schedule.submission.clone().into_task(usual, None, schedule.owner, now_us, numbers);
-                let idempotency_key = Some(format!("{}@{}", self.name, format_timestamp(period_us, true)));
-                last = Some(rules::submit(store, &Task { idempotency_key, table_id: self.table_id, ..task })?.id());
-            }
+            Some(_) => false,
+            None => missed != Missed::None || now_us - period_us <= GRACE_US,
+        };
+        if runs {
+            self.submit(store, usual, cursor, period_us)?;
         }
-        let cursor = Task { state: State::Cursor, name: self.name.clone(), at_us: period_us, ..Task::default() };
-        store.write(old.as_ref(), Some(&cursor.with_id(self.cursor).with_link(last)))?;
-        Ok(Next::At(self.period_after(period_us)))
+        let periods =
+            std::iter::successors(Some(first_us), |at_us| (*at_us < period_us).then(|| self.period_after(*at_us)));
+        let skipped = periods.take(COUNTED_MAX + 1).count() - usize::from(runs);
+        if skipped > 0 {
+            cursor.progress.skipped += skipped.min(COUNTED_MAX) as u64;
+            cursor.progress.last_skipped_us = Some(now_us);
+        }
+        Self::advance(cursor, first_us, period_us);
+        Ok(None)
+    }
+
+    /// Submits the task now, beside the periods, and also during a pause.
+    ///
+    /// Errors: `InUse` when the last task is not over and must not overlap; `QueueFull`.
+    pub fn run_now(&self, store: &mut impl Store, usual: &Policy) -> Result<Task> {
+        let (old, now_us) = (store.get(self.cursor)?, store.now_us());
+        let mut cursor = self.cursor_of(old.as_ref());
+        if let Some(last) = self.blocker(store, &cursor)? {
+            let message = format!("the last task of schedule \"{}\", {}, is not over", self.name, last.id());
+            return Err(Error::new(Code::InUse, message).with_hint("wait for that task, retry it or cancel it"));
+        }
+        let task = self.submit(store, usual, &mut cursor, now_us)?;
+        self.save(store, old.as_ref(), &cursor).map(|()| task)
+    }
+
+    pub fn status(&self, store: &mut impl Store) -> Result<Status> {
+        let (row, now_us) = (store.get(self.cursor)?, store.now_us());
+        let cursor = self.cursor_of(row.as_ref());
+        let next_us = self.next_period(&cursor, now_us);
+        // A last task that is not over is normal, until it costs a period or is sure to.
+        let is_late = |task: &Task| {
+            let is_due_later = task.state == State::Waiting && task.at_us > next_us;
+            is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::is_skipping)
+        };
+        let problem = self.blocker(store, &cursor)?.filter(is_late).map(|task| match task.state {
+            State::Waiting if task.at_us > now_us => {
+                let until = format_timestamp(task.at_us, true);
+                format!("no period runs until task {} is over; its next attempt is due at {until}", task.id())
+            }
+            _ => format!("no period runs until task {} is over", task.id()),
+        });
+        let Progress { last_run_us, skipped, last_skipped_us, .. } = cursor.progress;
+        let next_run_us = Some(next_us).filter(|next_us| !self.is_paused && *next_us < i64::MAX);
+        Ok(Status { next_run_us, last_run_us, last_task: cursor.task, skipped, last_skipped_us, problem })
     }
 
     /// Whether a period passed with nobody to fire it, rather than under the task before it.

@@ -1,7 +1,7 @@
 //! Tasks as users see them: MessagePack maps, without the fields that a task does not have.
 
-use crate::{State, Task};
-use model::msgpack::{write_int, write_str};
+use crate::{FailedAttempt, State, Task};
+use model::msgpack::{write_array_len, write_int, write_map_len, write_str};
 use model::temporal::format_timestamp;
 use serde_bytes::ByteBuf;
 
@@ -45,6 +45,19 @@ impl Map {
         }
     }
 
+    fn errors(&mut self, errors: &[FailedAttempt]) {
+        let out = self.field("errors");
+        write_array_len(out, errors.len());
+        for failed in errors {
+            write_map_len(out, 3);
+            write_str(out, "attempt");
+            write_int(out, failed.attempt.into());
+            for text in ["at", &format_timestamp(failed.at_us, true), "error", &failed.error] {
+                write_str(out, text);
+            }
+        }
+    }
+
     fn order(&mut self, task: &Task, is_trusted: bool) {
         self.text("task", Some(&task.name));
         self.text("table", task.table.as_deref());
@@ -78,6 +91,9 @@ pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> 
     map.text("semantics", Some(if task.at_most_once { "at_most_once" } else { "exactly_once" }));
     map.text("worker", task.worker.as_deref());
     map.text("waits_for", waits_for);
+    if let Some(details) = task.details.as_ref().filter(|details| is_trusted && !details.errors.is_empty()) {
+        map.errors(&details.errors);
+    }
     write_int(map.field("attempts"), task.attempts_max.into());
     write_int(map.field("priority"), task.priority.into());
     map.time("created_at", task.created_us);

@@ -1,6 +1,6 @@
 //! A task's row.
 
-use crate::{DEFAULT_QUEUE, Id, SECOND, Token};
+use crate::{DEFAULT_QUEUE, Details, Id, SECOND, Token};
 use model::{BucketId, Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -127,6 +127,8 @@ pub struct Task {
     pub link_number: Option<i64>,
     /// The table whose rows the task moves with. Its name may be another table's by now.
     pub table_id: Option<TableId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Box<Details>>,
 }
 
 impl Task {
@@ -154,6 +156,29 @@ impl Task {
 
     pub fn with_link(self, link: Option<Id>) -> Task {
         Task { link_home: link.map(|id| id.home), link_number: link.map(|id| id.number), ..self }
+    }
+
+    /// Changes the details; a row without any has no such field.
+    pub(crate) fn edit_details(&mut self, edit: impl FnOnce(&mut Details)) {
+        let mut details = self.details.take().map_or_else(Details::default, |details| *details);
+        edit(&mut details);
+        self.details = (details != Details::default()).then(|| Box::new(details));
+    }
+
+    /// Attempts that were postponed or interrupted, and so are no failures.
+    pub(crate) fn uncounted(&self) -> u32 {
+        self.details.as_ref().map_or(0, |details| details.uncounted)
+    }
+
+    /// Whether it is cancelled as soon as its `compute` has stopped.
+    pub fn is_cancelling(&self) -> bool {
+        self.state == State::Running && self.details.as_ref().is_some_and(|details| details.is_cancelling)
+    }
+
+    /// Of the cursor of a schedule: whether the last period did not run.
+    pub fn is_skipping(&self) -> bool {
+        let progress = self.details.as_ref().and_then(|details| details.progress.as_ref());
+        progress.is_some_and(|progress| progress.last_skipped_us > progress.last_run_us)
     }
 
     /// The table and the key that the task lives beside.
@@ -195,6 +220,7 @@ impl Task {
     pub fn bytes(&self) -> usize {
         let texts = [&self.queue, &self.table, &self.idempotency_key, &self.worker, &self.error];
         let payloads = [&self.key, &self.args, &self.result].into_iter().flatten().map(|bytes| bytes.len());
-        ROW_BYTES + self.name.len() + texts.into_iter().flatten().map(String::len).chain(payloads).sum::<usize>()
+        let fixed = ROW_BYTES + self.name.len() + self.details.as_ref().map_or(0, |details| details.bytes());
+        fixed + texts.into_iter().flatten().map(String::len).chain(payloads).sum::<usize>()
     }
 }

@@ -56,6 +56,9 @@ pub struct Programs {
     /// The option `labels` of each instance's last start.
     pub given_labels: BTreeMap<InstanceName, Labels>,
     archives: BTreeMap<u64, Vec<Shared<ByteBuf>>>,
+    /// A pause outlasts changes of the schedule and deploys of its role.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub paused_schedules: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -85,6 +88,10 @@ pub enum ProgramChange {
         name: String,
         schedule: Option<Box<Schedule>>,
     },
+    PauseSchedule {
+        name: String,
+        is_paused: bool,
+    },
 }
 
 impl ProgramChange {
@@ -108,6 +115,8 @@ impl fmt::Display for ProgramChange {
             ProgramChange::SetQueue { name, .. } => write!(f, "change queue {name}"),
             ProgramChange::SetSchedule { name, schedule: Some(_) } => write!(f, "set schedule {name}"),
             ProgramChange::SetSchedule { name, schedule: None } => write!(f, "drop schedule {name}"),
+            ProgramChange::PauseSchedule { name, is_paused: true } => write!(f, "pause schedule {name}"),
+            ProgramChange::PauseSchedule { name, is_paused: false } => write!(f, "resume schedule {name}"),
         }
     }
 }
@@ -117,6 +126,12 @@ impl Programs {
     pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
         let names = self.roles.keys().map(String::as_str);
         self.roles.get(name).ok_or_else(|| missing(Code::NoSuchRole, "role", name, names))
+    }
+
+    /// Errors: `NoSuchTask` with the nearest name.
+    pub fn schedule(&self, name: &str) -> Result<&Shared<Schedule>> {
+        let names = self.schedules.keys().map(String::as_str);
+        self.schedules.get(name).ok_or_else(|| missing(Code::NoSuchTask, "schedule", name, names))
     }
 
     /// The role that a name such as `shop.total` begins with.
@@ -225,6 +240,28 @@ impl Programs {
         }
     }
 
+    fn pause_schedule(&mut self, name: &str, is_paused: bool) -> Result<()> {
+        self.schedule(name)?;
+        _ = if is_paused { self.paused_schedules.insert(name.to_owned()) } else { self.paused_schedules.remove(name) };
+        Ok(())
+    }
+
+    /// Errors: `LimitExceeded` when a version of a role adds schedules, and the cluster would have too many. Other
+    /// roll-outs count with the larger of their versions.
+    fn check_schedule_count(&self, state: &State, manifest: &Manifest) -> Result<()> {
+        let count_of = |role: &Role| role.live().map(|release| release.manifest.schedules.len()).max().unwrap_or(0);
+        let added =
+            manifest.schedules.len().saturating_sub(self.roles.get(&manifest.name).map_or(0, |role| count_of(role)));
+        let of_roles: usize = self.roles.values().map(|role| count_of(role)).sum();
+        let count = of_roles + self.schedules.keys().filter(|name| !name.contains('.')).count() + added;
+        // Older builds apply the same entry without this check.
+        if added == 0 || count <= SCHEDULES_MAX || state.format < crate::op::FORMAT_7 {
+            return Ok(());
+        }
+        let message = format!("the cluster would have {count} schedules, and the limit is {SCHEDULES_MAX}");
+        Err(Error::new(Code::LimitExceeded, message).with_hint("let one schedule submit several tasks as follow-ups"))
+    }
+
     /// Makes the schedules of a role these.
     fn set_schedules_of(&mut self, role: &str, schedules: &BTreeMap<String, Schedule>) {
         let is_its = |name: &String| name.split_once('.').is_some_and(|(of, _)| of == role);
@@ -243,6 +280,14 @@ impl State {
         Some((self.schema.tables.get(table)?.id, key))
     }
 
+    /// The schedules of a role that can not fire because their table was renamed or dropped, each with that table.
+    pub fn broken_schedules<'s>(&self, role: &'s Role) -> Vec<(&'s str, &'s str)> {
+        let schedules = role.current.iter().flat_map(|release| &release.manifest.schedules);
+        let tables =
+            schedules.filter_map(|(name, one)| Some((name.as_str(), one.submission.place.as_ref()?.0.as_str())));
+        tables.filter(|(_, table)| !self.schema.tables.contains_key(*table)).collect()
+    }
+
     pub(crate) fn change_programs(&mut self, change: &ProgramChange, version: u64) -> Changes {
         // Worked on beside the state: a change that fails in the middle leaves nothing.
         let mut programs = Programs::clone(&self.programs);
@@ -256,6 +301,7 @@ impl State {
             }
             ProgramChange::SetQueue { name, change } => programs.set_queue(name, *change),
             ProgramChange::SetSchedule { name, schedule } => programs.set_schedule(name, schedule.as_deref()),
+            ProgramChange::PauseSchedule { name, is_paused } => programs.pause_schedule(name, *is_paused),
         }?;
         self.set_programs(programs, version);
         Ok(vec![Change::Programs])
@@ -274,6 +320,7 @@ impl State {
     /// Takes over changed programs, and forgets the files and the rights of what is gone.
     fn set_programs(&mut self, mut programs: Programs, version: u64) {
         let before = self.programs.arc();
+        programs.paused_schedules.retain(|name| programs.schedules.contains_key(name));
         for unused in before.used_archives().difference(&programs.used_archives()) {
             programs.archives.remove(unused);
         }

@@ -242,6 +242,7 @@ impl Role {
             _ if self.rollout.is_some() => "deploying",
             None => "failed",
             Some(_) if self.present_troubles(state).next().is_some() => "unhealthy",
+            Some(_) if !state.broken_schedules(self).is_empty() => "unhealthy",
             Some(release) if self.holders(state, release).is_empty() => "unplaced",
             Some(_) => "healthy",
         }
@@ -411,6 +412,7 @@ impl Programs {
             return Err(error.with_hint("rename one of the two"));
         }
         self.check_needs(&release.manifest)?;
+        self.check_schedule_count(state, &release.manifest)?;
         place.check(state)?;
         Script::up(state, release)
     }
@@ -448,6 +450,7 @@ impl Programs {
             return Err(error.with_hint("deploy the version that you want"));
         };
         self.check_needs(&previous.manifest)?;
+        self.check_schedule_count(state, &previous.manifest)?;
         let beyond = current.migrations.iter().rev().filter(|file| previous.migration(&file.name).is_none());
         let beyond: Vec<&Migration> = beyond.collect();
         if state.format >= FORMAT_7 {

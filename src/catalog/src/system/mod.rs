@@ -12,6 +12,7 @@ mod tests;
 use crate::access::Identity;
 use crate::state::State;
 use model::{Alteration, Code, ColumnType, Error, Result, SchemaChange, Value};
+pub use programs::{SCHEDULES, schedule_row};
 
 /// What the names of the system's own tables begin with.
 pub const PREFIX: &str = "_pico_";

@@ -3,9 +3,11 @@
 use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::programs::Role;
 use crate::state::State;
-use model::{ColumnType, Value};
-use tasks::schedule::Timing;
+use model::{ColumnType, Result, Value};
+use tasks::schedule::{Status, Timing};
 use tasks::{Queue, Schedule};
+
+pub const SCHEDULES: &str = "_pico_schedule";
 
 pub const TABLES: &[SystemTable] = &[
     SystemTable::own(
@@ -23,7 +25,7 @@ pub const TABLES: &[SystemTable] = &[
         |state, _| state.programs.roles.values().map(|one| role(state, one)).collect(),
     ),
     SystemTable::own(
-        "_pico_schedule",
+        SCHEDULES,
         &[
             ("name", TEXT),
             ("task", TEXT),
@@ -34,8 +36,17 @@ pub const TABLES: &[SystemTable] = &[
             ("missed", TEXT),
             ("overlap", BOOLEAN),
             ("owner", TEXT),
+            ("paused", BOOLEAN),
+            ("next_run_at", ColumnType::TimestampTz),
+            ("last_run_at", ColumnType::TimestampTz),
+            ("last_task", TEXT),
+            ("skipped", NUMBER),
+            ("last_skipped_at", ColumnType::TimestampTz),
+            ("problem", TEXT),
         ],
-        |state, _| state.programs.schedules.iter().map(|(name, one)| schedule(state, name, one)).collect(),
+        |state, _| {
+            state.programs.schedules.iter().map(|(name, one)| schedule_row(state, name, one, Ok(None))).collect()
+        },
     ),
     SystemTable::own(
         "_pico_queue",
@@ -67,7 +78,13 @@ fn role(state: &State, role: &Role) -> Vec<Value> {
     ]
 }
 
-fn schedule(state: &State, name: &str, schedule: &Schedule) -> Vec<Value> {
+/// A row of `SCHEDULES`. The catalog lacks the `status`, which comes from the schedule's master.
+pub fn schedule_row(state: &State, name: &str, schedule: &Schedule, status: Result<Option<Status>>) -> Vec<Value> {
+    let skipped = optional(status.as_ref().ok().and_then(Option::as_ref), |status| number(status.skipped));
+    let status = match status {
+        Ok(status) => status.unwrap_or_default(),
+        Err(error) => Status { problem: Some(error.message), ..Status::default() },
+    };
     let (cron, zone, every) = match &schedule.timing {
         Timing::Cron { line, zone } => (text(line), text(zone), Value::Null),
         Timing::Every { interval_ms } => (Value::Null, Value::Null, Value::Double(*interval_ms as f64 / 1e3)),
@@ -82,6 +99,13 @@ fn schedule(state: &State, name: &str, schedule: &Schedule) -> Vec<Value> {
         text(schedule.missed.name()),
         Value::Boolean(schedule.overlap),
         text(state.access.name_of(schedule.owner)),
+        Value::Boolean(state.programs.paused_schedules.contains(name)),
+        optional(status.next_run_us, Value::TimestampTz),
+        optional(status.last_run_us, Value::TimestampTz),
+        optional(status.last_task, text),
+        skipped,
+        optional(status.last_skipped_us, Value::TimestampTz),
+        optional(status.problem, text),
     ]
 }
 

@@ -18,6 +18,7 @@ mod point;
 mod queries_table;
 pub mod running;
 mod scans;
+mod schedules_table;
 pub mod schema;
 pub mod scripts;
 

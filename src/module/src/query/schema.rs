@@ -1,6 +1,6 @@
 //! The catalog as the crate `sql` wants it: one immutable version a statement, readable on any thread.
 
-use super::queries_table;
+use super::{queries_table, schedules_table};
 use crate::bridge;
 use catalog::access::Identity;
 use catalog::op::BATCHES;
@@ -119,6 +119,10 @@ impl Schema for CatalogSchema {
         if name == system::QUERIES.name {
             let of = (!by.is_admin() && !by.has(MONITOR)).then_some(by.role);
             return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
+        }
+        if table.is_some() && name == system::SCHEDULES {
+            let state = Arc::clone(&self.state);
+            return Box::pin(bridge::on_tx_fiber(move || schedules_table::rows(&state)));
         }
         let rows = table.map_or_else(Vec::new, |table| table.rows(&self.state, &by));
         Box::pin(async { Ok(rows) })

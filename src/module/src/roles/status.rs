@@ -42,6 +42,8 @@ pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let migrated = state.programs.migrated.get(name).into_iter().flatten();
     let extra: Vec<&String> = state.programs.extra_migrations(role).into_iter().map(|file| &file.name).collect();
+    let reason = |(schedule, table)| format!("schedule {schedule} does not fire: there is no table \"{table}\"");
+    let broken: Vec<String> = state.broken_schedules(role).into_iter().map(reason).collect();
     encode(&without_nulls(json!({
         "name": name,
         "state": role.condition(state),
@@ -52,6 +54,7 @@ pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
         "config_types": manifest.filter(|_| may_see).map(|manifest| manifest.config.types()),
         "functions": manifest.map(|manifest| &manifest.functions),
         "tasks": manifest.map(|manifest| manifest.tasks.keys().collect::<Vec<_>>()),
+        "broken_schedules": (!broken.is_empty()).then_some(broken),
         "migrations": migrated.map(|migration| &migration.name).collect::<Vec<_>>(),
         "extra_migrations": (!extra.is_empty()).then_some(extra),
         "migrating": role.script().and_then(|script| script.files.get(script.file)).map(|file| &file.name),

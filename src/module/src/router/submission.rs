@@ -11,7 +11,7 @@ use model::routine::RoutineKind;
 use model::{Code, Error, Result, RoleId};
 use sql::cluster::Operation;
 use tasks::request::Request;
-use tasks::{Home, Id, Policy, Submission, Task};
+use tasks::{Home, Id, Policy, Schedule, Submission, Task};
 
 static PROCEDURES: Policy =
     Policy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
@@ -48,6 +48,11 @@ impl Router {
         let (hash, whole) = route.writer().hashes_of_key(key)?;
         let table = route.layout.table.id;
         Ok(Some(Home { table, hash, scope: whole ^ u64::from(table) }))
+    }
+
+    /// The id of a schedule's cursor. Errors: as `home_of`.
+    pub fn cursor_of(&self, name: &str, schedule: &Schedule) -> Result<Id> {
+        self.home_of(&schedule.submission).map(|home| schedule.cursor(name, home))
     }
 
     /// The row for the MessagePack options of `submit`. Does not yield.

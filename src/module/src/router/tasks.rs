@@ -142,7 +142,8 @@ impl Router {
         let mut may_have_written = false;
         let result = self.patiently(deadline, !request.is_repeatable(), || {
             let answer = self.send_to_home(by, request, deadline);
-            may_have_written |= matches!(answer, Err(Failure::NoAnswer(_))) && !matches!(request, Request::Get(_));
+            may_have_written |= matches!(answer, Err(Failure::NoAnswer(_)))
+                && !matches!(request, Request::Get(_) | Request::ScheduleStatus(_));
             answer
         });
         result.map_err(|error| match request {

@@ -5,11 +5,13 @@ use crate::host::{Call, Deadline, clock};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::roles;
 use crate::router::{self, submission::policy_of};
+use catalog::op::FORMAT_7;
 use catalog::programs::ProgramChange;
 use crud::request::Args;
-use model::Result;
 use model::temporal::format_timestamp;
+use model::{Code, Error, Result};
 use std::sync::Arc;
+use tasks::request::Request;
 use tasks::schedule::Plan;
 use tasks::{QueueChange, Schedule};
 use wire::message::encode;
@@ -54,10 +56,45 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     call.reply(&encode(&serde_json::json!({"next_at": format_timestamp(plan.period_after(clock::wall_us()), true)}))?)
 }
 
-/// `schedule.drop(name)`
-pub fn drop_schedule(call: &mut Call<'_>) -> Result<()> {
+fn schedule_name(call: &Call<'_>) -> Result<String> {
     let mut args = Args::new(call.name(), call.args())?;
     let name = args.text("the name of a schedule")?.to_owned();
-    args.end()?;
+    args.end().map(|()| name)
+}
+
+/// `schedule.drop(name)`
+pub fn drop_schedule(call: &mut Call<'_>) -> Result<()> {
+    let name = schedule_name(call)?;
     roles::change(ProgramChange::SetSchedule { name, schedule: None }, Deadline::after(TIMEOUT_DEFAULT))
+}
+
+/// `schedule.pause(name)`
+pub fn pause_schedule(call: &mut Call<'_>) -> Result<()> {
+    let name = schedule_name(call)?;
+    roles::change(ProgramChange::PauseSchedule { name, is_paused: true }, Deadline::after(TIMEOUT_DEFAULT))
+}
+
+/// `schedule.resume(name)`
+pub fn resume_schedule(call: &mut Call<'_>) -> Result<()> {
+    let name = schedule_name(call)?;
+    roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, Deadline::after(TIMEOUT_DEFAULT))
+}
+
+/// `schedule.run(name)`: returns `{id=, state=}`.
+pub fn run_schedule(call: &mut Call<'_>) -> Result<()> {
+    let (name, deadline) = (schedule_name(call)?, Deadline::after(TIMEOUT_DEFAULT));
+    let (node, router) = (node::get()?, router::get()?);
+    node.catch_up(deadline)?;
+    require_format_7("schedule.run")?;
+    let cursor = router.cursor_of(&name, node.state().programs.schedule(&name)?)?;
+    call.reply(&router.ask(access::role()?, &Request::RunSchedule(cursor), deadline)?)
+}
+
+/// Errors: `NotReady` while a master may be of a build that lacks this feature.
+pub(super) fn require_format_7(feature: &str) -> Result<()> {
+    if node::get()?.state().format >= FORMAT_7 {
+        return Ok(());
+    }
+    let error = Error::new(Code::NotReady, format!("{feature} needs all instances upgraded"));
+    Err(error.with_hint("picodata.status() shows what runs on each instance"))
 }

@@ -10,10 +10,12 @@
 //! A handler that waits makes Tarantool undo the whole transaction. Its task is blamed, and all jobs are run again.
 
 use super::master::{self, Master};
+use super::{compute, journal};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, supervisor, txn};
 use crate::replication::acks;
 use crate::router::{self, TableRoute};
 use crate::storage::{BoxStore, TableSet, procedure::begun};
+use catalog::op::FORMAT_7;
 use crud::batch::Steps;
 use crud::wire::{FLAG_NO_RETURN, Verb, write_op_head};
 use model::{BucketId, Code, Error, Result};
@@ -174,7 +176,11 @@ impl Ledger {
     fn publish(&self) {
         let (mut agenda, awaited) = (self.master.agenda.borrow_mut(), self.master.awaited.borrow());
         self.due.iter().for_each(|task| agenda.offer(task));
-        for task in self.changes.iter().filter_map(|(_, new)| new.as_ref()) {
+        for (old, task) in self.changes.iter().filter_map(|(old, new)| Some((old, new.as_ref()?))) {
+            journal::note(old.as_ref(), task);
+            if task.is_cancelling() {
+                compute::request_stop(self.master.node, task);
+            }
             if task.state != State::Running {
                 self.master.blamed.borrow_mut().remove(&task.id());
             }
@@ -213,6 +219,9 @@ impl Store for Part<'_, '_> {
         }
         let (bucket, mut operation) = (ledger.bucket(id), Vec::with_capacity(bytes + 32));
         let mut new = new.map(|new| Task { bucket, ..new.clone() });
+        if let Some(new) = new.as_mut().filter(|_| ledger.state.format < FORMAT_7) {
+            new.details = None;
+        }
         // History gives way when memory is short. A follow-up has to stay for a while, but its arguments need not.
         if let Some(done) = new.as_mut().filter(|new| new.state == State::Done && new.link().is_some()) {
             done.args.take_if(|_| ledger.master.agenda.borrow().bytes() > ledger.bytes_max / 2);

@@ -5,30 +5,37 @@ use super::exchange::{self, Exchange};
 use super::handler::failure;
 use super::report;
 use crate::host::fiber::{self, FiberHandle};
-use crate::host::{Deadline, Event, drain, guard};
-use crate::node::Node;
+use crate::host::{Call, Deadline, Event, drain, guard};
+use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::roles;
 use catalog::Setting;
+use catalog::op::FORMAT_7;
 use catalog::programs::HandlerKind;
 use model::Result;
 use model::access::ADMIN;
 use model::options::EMPTY_ARRAY;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use tasks::request::{Claim, Request, Want};
 use tasks::rules::LEASE_MS_DEFAULT;
 use tasks::{Task, Token, payload};
+use wire::message::{decode, encode};
+
+pub const STOP_DOOR: &str = "picodata.peer.task_stop";
 
 /// Tasks of one claim: few enough that other instances get theirs.
 const CLAIM_MAX: usize = 16;
 const DRAIN_MS: u64 = 2_000;
+const STOPPED_EARLY_MAX: usize = 256;
 const PAUSE_S: f64 = 0.2;
 
 pub struct Pool {
     node: &'static Node,
     /// The attempts whose ends are not reported yet, each with the fiber that computes.
     running: RefCell<BTreeMap<Token, FiberHandle>>,
+    /// The last attempts that were cancelled while unknown here: the answer to their claim may still be on its way.
+    stopped_early: RefCell<VecDeque<Token>>,
     is_claiming: Cell<bool>,
     /// A task is to run alone, as it may be what ends its processes.
     has_suspect: Cell<bool>,
@@ -46,9 +53,9 @@ pub fn pool() -> Option<&'static Pool> {
 }
 
 pub fn start(node: &'static Node) -> Result<&'static Pool> {
-    let (running, is_claiming, has_suspect) = Default::default();
+    let (running, stopped_early, is_claiming, has_suspect) = Default::default();
     let pool: &'static Pool =
-        Box::leak(Box::new(Pool { node, running, is_claiming, has_suspect, changed: Event::new()? }));
+        Box::leak(Box::new(Pool { node, running, stopped_early, is_claiming, has_suspect, changed: Event::new()? }));
     POOL.set(Some(pool));
     for round in [Pool::claim_some, Pool::claim_suspect] {
         fiber::spawn("pico_compute_pool", move || {
@@ -61,6 +68,33 @@ pub fn start(node: &'static Node) -> Result<&'static Pool> {
         })?;
     }
     Ok(pool)
+}
+
+/// Asks the instance that computes a cancelled task to stop it. Does not wait: its report ends the task.
+pub fn request_stop(node: &'static Node, task: &Task) {
+    let Some((worker, token)) = task.holder().zip(task.token()) else { return };
+    let ask =
+        move || node.ask(&worker.name.as_str().into(), STOP_DOOR, &encode(&[token])?, Deadline::after(TIMEOUT_DEFAULT));
+    _ = fiber::spawn("pico_task_stop", move || {
+        if let Err(error) = ask() {
+            log::warn!("task {} is cancelled, but its compute could not be stopped: {error}", token.id);
+        }
+    });
+}
+
+/// `picodata.peer.task_stop(token)`: interrupts an attempt.
+pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
+    let (token,): (Token,) = decode(call.args())?;
+    let Some(pool) = pool() else { return Ok(()) };
+    match pool.running.borrow().get(&token) {
+        Some(computing) => computing.cancel(),
+        None => {
+            let mut stopped = pool.stopped_early.borrow_mut();
+            stopped.push_front(token);
+            stopped.truncate(STOPPED_EARLY_MAX);
+        }
+    }
+    Ok(())
 }
 
 /// The handlers that compute here just now.
@@ -104,7 +138,7 @@ impl Pool {
             self.changed.notify_all();
         };
         let computing = fiber::spawn("pico_compute", move || {
-            let request = guard::contain(|| Ok(compute(&task, token)));
+            let request = guard::contain(|| Ok(compute(self.node, &task, token)));
             let report = move || {
                 if let Err(error) = guard::contain(|| report::send(&request?)) {
                     log::debug!("task {}: its end was not taken: {error}", token.id);
@@ -115,6 +149,9 @@ impl Pool {
                 end();
             }
         })?;
+        if self.stopped_early.borrow().contains(&token) {
+            computing.cancel();
+        }
         self.running.borrow_mut().insert(token, computing);
         Ok(())
     }
@@ -179,7 +216,7 @@ impl Pool {
 }
 
 /// Runs the handler; returns what the master is to be told.
-fn compute(task: &Task, token: Token) -> Request {
+fn compute(node: &Node, task: &Task, token: Token) -> Request {
     let kind = |loaded: &roles::Loaded| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
     let Some(loaded) =
         roles::serving(&task.name).filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
@@ -197,6 +234,10 @@ fn compute(task: &Task, token: Token) -> Request {
             let hint = format!("the task's option timeout is {} s", timeout_ms as f64 / 1e3);
             Request::Fail { token, failure: raised.error.with_hint(hint).into() }
         }
-        Err(raised) => Request::Fail { token, failure: failure(raised) },
+        Err(raised) => {
+            let mut failure = failure(raised);
+            failure.is_postponed &= node.state().format >= FORMAT_7;
+            Request::Fail { token, failure }
+        }
     }
 }

@@ -7,14 +7,18 @@
 //! task's master    the task is over, and the outgoing row is found to be gone: no new delivery can begin
 //! task's master    a while later none is under way either; the link is cut, and the task may be forgotten
 //! ```
+//!
+//! Follow-ups for the same key in an ordered queue are delivered one after the other: see `Agenda::followers`.
 
 use super::batch;
 use super::master::Master;
 use super::timers;
+use crate::host::side_by_side;
 use crate::host::{Deadline, clock, failpoint};
 use crate::router;
+use model::access::ADMIN;
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, Error, ReplicasetName, Result};
 use tasks::request::Request;
 use tasks::rules::{self, Store};
 use tasks::{Id, MS, SECOND, State, Task};
@@ -37,25 +41,61 @@ fn postpone(master: &Master, id: Id, pause_us: i64) {
     }
 }
 
+/// The rows, once all members in sync have them; None for those that are gone.
+fn read(master: &'static Master, ids: Vec<Id>) -> Result<Vec<Option<Task>>> {
+    batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| part.get(ids[at])))?.into_iter().collect()
+}
+
+/// The rows that can be asked about now. Each line is sent in its order, and beside the others.
+fn lines(master: &'static Master, ids: Vec<Id>) -> Result<Vec<Vec<Task>>> {
+    let mut heads = Vec::new();
+    for row in read(master, ids)?.into_iter().flatten() {
+        let followers = master.agenda.borrow().followers(&row, ERRANDS_MAX);
+        match followers {
+            Ok(followers) => heads.extend(followers.map(|followers| (row, followers))),
+            Err(_) => postpone(master, row.id(), PAUSE_MIN_US),
+        }
+    }
+    let share = ERRANDS_MAX / heads.len().max(1);
+    heads.iter_mut().for_each(|(_, followers)| followers.truncate(share));
+    let mut rows = read(master, heads.iter().flat_map(|(_, followers)| followers).copied().collect())?.into_iter();
+    let line = |(head, followers): (Task, Vec<Id>)| -> Vec<Task> {
+        std::iter::once(head).chain(rows.by_ref().take(followers.len()).flatten()).collect()
+    };
+    Ok(heads.into_iter().map(line).collect())
+}
+
+type Answered = Vec<(Task, Result<Vec<u8>>)>;
+
+/// Sends the requests of a line until one fails.
+fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -> Answered {
+    let mut answered: Answered = Vec::new();
+    for task in line {
+        let request = match (task.state, task.link()) {
+            (_, None) => continue,
+            (State::Outgoing, _) => Request::Deliver { outgoing: task.clone().into(), from: from.clone(), term },
+            (_, Some(outgoing)) => Request::Exists(outgoing),
+        };
+        answered.push((task, router::get().and_then(|router| router.ask(ADMIN, &request, deadline))));
+        if answered.last().is_some_and(|(_, answer)| answer.is_err()) {
+            break;
+        }
+    }
+    answered
+}
+
 fn carry(master: &'static Master, mut ids: Vec<Id>) -> Result<()> {
     let deposed = || Error::new(Code::NoMaster, "this instance is not the master any more");
     let (me, term) = master.node.record().zip(master.node.master_term()).ok_or_else(deposed)?;
     let mut finished: Vec<Id> = ids.extract_if(.., |id| master.agenda.borrow_mut().confirmed.remove(id)).collect();
-    let rows = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| part.get(ids[at])))?;
-    let rows: Vec<Task> = rows.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
-    let errand = |task: Task| {
-        let request = match (task.state, task.link()?) {
-            (State::Outgoing, _) => {
-                Request::Deliver { outgoing: task.clone().into(), from: me.replicaset.clone(), term }
-            }
-            (_, outgoing) => Request::Exists(outgoing),
-        };
-        Some((task, request))
+    let (lines, deadline) = (lines(master, ids)?, Deadline::after_ms(SEND_MS));
+    let work = |line: Vec<Task>| -> side_by_side::Task<Answered> {
+        let from = me.replicaset.clone();
+        Box::new(move || send(line, &from, term, deadline))
     };
-    let (rows, requests): (Vec<Task>, Vec<Request>) = rows.into_iter().filter_map(errand).unzip();
-    let answers = router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS))?;
+    let answered = side_by_side::run("pico_follow_ups", ERRANDS_MAX, lines.into_iter().map(work).collect())?;
     failpoint::reach("task.delivered");
-    for (task, answer) in rows.iter().zip(answers) {
+    for (task, answer) in answered.into_iter().flatten() {
         match answer {
             Ok(_) if task.state == State::Outgoing => finished.push(task.id()),
             Ok(exists) if Reader::new(&exists).bool() == Ok(false) => {

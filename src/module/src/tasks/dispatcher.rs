@@ -71,7 +71,8 @@ pub fn run(master: &'static Master) {
         }
         let now_us = clock::wall_us();
         let has_started = [
-            schedules.offer(|| master.timetable.borrow_mut().take_due(now_us), timetable::fire),
+            schedules
+                .offer(|| master.timetable.borrow_mut().take_due(&master.agenda.borrow(), now_us), timetable::fire),
             timing.offer(|| timers::due(master, now_us), |master, ids| timers::for_each(master, ids, timers::review)),
             history
                 .offer(|| timers::surplus(master, now_us), |master, ids| timers::for_each(master, ids, timers::forget)),

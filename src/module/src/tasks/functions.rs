@@ -1,10 +1,12 @@
 //! `picodata.task.*`, for those who submit tasks and for workers.
 
+use super::admin::require_format_7;
 use super::exchange::Exchange;
 use super::waiting::{self, END_DOOR, Slot};
 use crate::access;
 use crate::crud::atomic;
 use crate::host::drain::{self, Work};
+use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::router::{self, Master, Target, tasks::call_master};
@@ -12,7 +14,7 @@ use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
 use ::crud::retry::Failure;
 use catalog::programs::HandlerKind;
 use model::msgpack::{Reader, write_array_len};
-use model::options::{Options, items};
+use model::options::{Options, entries, items};
 use model::{Code, Error, Result, RoleId};
 use tasks::request::{Claim, Request, Want};
 use tasks::rules::{self, LEASE_MS_DEFAULT};
@@ -24,6 +26,9 @@ const WAIT_MS_DEFAULT: u64 = 60_000;
 /// keep the place of a client that has gone.
 const WAIT_ROUND_MS: u64 = 2_000;
 const STATEMENTS_MAX: usize = 100;
+/// The tasks that one call cancels or retries, and how many of them at the same time.
+const LIST_MAX: usize = 1_000;
+const LIST_FIBERS_MAX: usize = 256;
 
 /// The last argument, which also takes `timeout`.
 fn options<'a>(mut args: Args<'a>, known: &[&str], default_ms: u64) -> Result<(Options<'a>, Deadline)> {
@@ -138,14 +143,54 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
     id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Get(id), deadline))
 }
 
-/// `cancel(id[, {timeout=}])`
+/// `cancel(id or {id, ...}[, {timeout=}])`
 pub fn cancel(call: &mut Call<'_>) -> Result<()> {
-    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Cancel(id), deadline))
+    for_each_id(call, |id, by, deadline| {
+        let answer = router::get()?.ask(by, &Request::Cancel(id), deadline)?;
+        let is_running =
+            |(field, value): &(&str, &[u8])| *field == "state" && Reader::new(value).str() == Ok("running");
+        if !entries(&answer)?.iter().any(is_running) {
+            return Ok(answer);
+        }
+        let stopped = Slot::take().and_then(|_slot| await_end(id, by, deadline));
+        stopped.map_err(|error| {
+            let message = format!("the compute of the task is not known to have stopped: {}", error.message);
+            Error::new(Code::Unknown, message).with_hint("the task is cancelled when it stops: wait for it")
+        })
+    })
 }
 
-/// `retry(id[, {timeout=}])`
+/// `retry(id or {id, ...}[, {timeout=}])`
 pub fn retry(call: &mut Call<'_>) -> Result<()> {
-    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Retry(id), deadline))
+    for_each_id(call, |id, by, deadline| router::get()?.ask(by, &Request::Retry(id), deadline))
+}
+
+/// Acts on one task, or on each of a list. In the answer to a list, a task that failed is `{id=, code=, message=}`.
+fn for_each_id(call: &mut Call<'_>, act: fn(Id, RoleId, Deadline) -> Result<Vec<u8>>) -> Result<()> {
+    let bytes = call.copy();
+    let mut args = Args::new(call.name(), &bytes)?;
+    let Ok(list) = items(args.required("the id of a task")?) else {
+        let (id, deadline) = id_of(call, TIMEOUT_DEFAULT_MS)?;
+        return call.reply(&act(id, access::role()?, deadline)?);
+    };
+    if list.len() > LIST_MAX {
+        return Err(Error::new(Code::LimitExceeded, format!("a list has at most {LIST_MAX} tasks")));
+    }
+    let id = |item: &&[u8]| Id::parse(Reader::new(item).str().unwrap_or_default());
+    let ids: Vec<Id> = list.iter().map(id).collect::<Result<_>>()?;
+    let ((_, deadline), by) = (options(args, &[], TIMEOUT_DEFAULT_MS)?, access::role()?);
+    let work = |id: Id| -> Task<Result<Vec<u8>>> {
+        let failed = move |error: Error| {
+            encode(&serde_json::json!({"id": id.to_string(), "code": error.code.name(), "message": error.to_string()}))
+        };
+        Box::new(move || act(id, by, deadline).or_else(failed))
+    };
+    let mut out = Vec::new();
+    write_array_len(&mut out, ids.len());
+    for answer in side_by_side::run("pico_task_list", LIST_FIBERS_MAX, ids.into_iter().map(work).collect())? {
+        out.extend(answer?);
+    }
+    call.reply(&out)
 }
 
 /// `claim([{queue=, max=, wait=, lease=, worker=}])`: an array of tasks, each with its token.
@@ -198,7 +243,7 @@ pub fn extend(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let token = token_of(&mut args)?;
     let lease_ms = match args.optional()?.map(|seconds| Reader::new(seconds).number()) {
-        None => LEASE_MS_DEFAULT,
+        None => require_format_7("extend").map_or(LEASE_MS_DEFAULT, |()| 0),
         Some(Ok(seconds)) if (0.001..=7.0 * DAY_S).contains(&seconds) => (seconds * 1e3) as u64,
         Some(_) => return Err(Error::new(Code::Argument, "a lease is a number of seconds, up to 7 days")),
     };
@@ -228,15 +273,22 @@ pub fn finish(call: &mut Call<'_>) -> Result<()> {
     ask(call, &request, deadline)
 }
 
-/// `fail(token, reason[, {retry_after=, give_up=, timeout=}])`
+/// `fail(token, reason[, {retry_after=, use_attempt=, give_up=, timeout=}])`
 pub fn fail(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let (token, reason) = (token_of(&mut args)?, args.text("the reason")?);
-    let (options, deadline) = options(args, &["retry_after", "give_up"], TIMEOUT_DEFAULT_MS)?;
+    let (options, deadline) = options(args, &["retry_after", "use_attempt", "give_up"], TIMEOUT_DEFAULT_MS)?;
     let failure = rules::Failure {
         message: rules::shortened(reason),
         retry_after_ms: options.duration_ms("retry_after", 0.0..=365.0 * DAY_S)?,
         is_final: options.flag("give_up")?.unwrap_or(false),
+        is_postponed: options.flag("use_attempt")? == Some(false),
     };
+    if failure.is_postponed {
+        if failure.retry_after_ms.is_none() || failure.is_final {
+            return Err(Error::new(Code::Argument, "use_attempt = false needs retry_after, and excludes give_up"));
+        }
+        require_format_7("use_attempt")?;
+    }
     ask(call, &Request::Fail { token, failure }, deadline)
 }

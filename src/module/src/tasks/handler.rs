@@ -12,7 +12,8 @@ use tasks::Task;
 use tasks::rules::{self, Failure};
 
 pub fn failure(raised: Raised) -> Failure {
-    Failure { retry_after_ms: raised.retry_after_ms, is_final: raised.gives_up, ..raised.error.into() }
+    let (retry_after_ms, is_final) = (raised.retry_after_ms, raised.gives_up);
+    Failure { retry_after_ms, is_final, is_postponed: retry_after_ms.is_some(), ..raised.error.into() }
 }
 
 /// The end of an attempt.
@@ -74,7 +75,7 @@ impl Ending<'_> {
         };
         let (result, follow_ups) = handled?;
         let done = rules::complete(part, self.stored, self.attempt.clone(), result?)?;
-        follow_ups.iter().try_for_each(|task| rules::follow_up(part, id, task))?;
+        rules::follow_ups(part, id, &follow_ups)?;
         Ok(done)
     }
 }

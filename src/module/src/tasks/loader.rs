@@ -1,5 +1,6 @@
 //! Reads the rows of buckets that this instance has begun to write into its agenda, in slices.
 
+use super::compute;
 use super::master::{self, Master};
 use crate::host::{IteratorKind, Space, clock, fiber};
 use crate::replication::acks;
@@ -54,6 +55,8 @@ fn read_slice(master: &Master) -> Result<Vec<Task>> {
             match task.state {
                 State::Waiting if task.at_us == 0 => due.push(task),
                 State::Running if is_orphan() => agenda.timers.set(0, task.id()),
+                // The previous master may not have told its worker. If the mark is lost yet, the attempt is only repeated.
+                State::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
                 // Its schedule may be gone.
                 State::Cursor => agenda.timers.set(0, task.id()),
                 _ => {}

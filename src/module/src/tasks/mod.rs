@@ -9,6 +9,7 @@
 //! | | `requests`, `waiting` | what other instances ask for, and wait for |
 //! | | `dispatcher` | what is due: `runner`, `timers`, `courier`, `timetable` |
 //! | | `handler` | a handler within a job |
+//! | | `journal` | log lines about failures |
 
 pub mod admin;
 mod batch;
@@ -18,6 +19,7 @@ mod dispatcher;
 mod exchange;
 pub mod functions;
 mod handler;
+mod journal;
 mod loader;
 mod master;
 mod report;

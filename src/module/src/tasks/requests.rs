@@ -3,7 +3,7 @@
 use super::batch::{self, Batch, Part};
 use super::handler::Ending;
 use super::master::{self, Master};
-use super::runner;
+use super::{runner, timetable};
 use crate::host::{Call, Deadline, clock};
 use crate::node::TIMEOUT_DEFAULT;
 use crate::query::handlers::ProcedureCall;
@@ -11,6 +11,7 @@ use crate::roles;
 use crate::router::submission::{is_procedure, policy_of};
 use crate::router::tasks::Answers;
 use crate::storage::procedure::begun;
+use catalog::op::FORMAT_7;
 use catalog::programs::HandlerKind;
 use crud::batch::{ANSWERS_BYTES_MAX, no_room};
 use model::access::{ADMIN, OPERATOR};
@@ -93,6 +94,16 @@ fn held(part: &mut Part<'_, '_>, token: Token, by: RoleId) -> Result<Task> {
     part.ledger.state.judge_execute(by, &task.name).map(|()| task)
 }
 
+/// Cancels a task at once, or when the `compute` that runs for it has stopped.
+fn cancel(part: &mut Part<'_, '_>, task: Task) -> Result<Task> {
+    let state = &part.ledger.state;
+    let computes = state.programs.handler(&task.name).is_some_and(|handler| handler.kind == HandlerKind::Compute);
+    match computes && task.state == State::Running && task.incarnation.is_some() && state.format >= FORMAT_7 {
+        true => rules::begin_cancel(part, &task),
+        false => rules::cancel(part, task),
+    }
+}
+
 /// Whether a user may read the data of a task, and cancel it.
 pub fn is_trusted(state: &catalog::State, by: RoleId, task: &Task) -> bool {
     by == ADMIN || by == task.owner || state.asker(by).is_ok_and(|by| by.is_admin() || by.has(OPERATOR))
@@ -115,12 +126,13 @@ impl Job {
             Request::Submit(task) => rules::submit(part, task)?,
             Request::Get(id) => return Ok(describe(part.ledger.master, &rules::find(part, *id)?, by)),
             Request::Cancel(id) => match rules::find(part, *id)? {
-                task if is_trusted(&state, by, &task) => rules::cancel(part, task)?,
+                task if is_trusted(&state, by, &task) => cancel(part, task)?,
                 _ => return Err(Error::new(Code::AccessDenied, "only its submitter and pico_operator cancel a task")),
             },
             Request::Retry(id) => rules::find(part, *id).and_then(|task| rules::retry(part, &task))?,
             Request::Extend { token, lease_ms } => {
-                held(part, *token, by).and_then(|task| rules::extend(part, &task, *lease_ms))?
+                let lease_ms = Some(*lease_ms).filter(|lease_ms| *lease_ms > 0);
+                held(part, *token, by).and_then(|task| rules::extend(part, &task, lease_ms))?
             }
             Request::Fail { token, failure } => {
                 held(part, *token, by).and_then(|task| rules::fail(part, &task, task.clone(), failure))?
@@ -143,11 +155,16 @@ impl Job {
             Request::Transact { at, operation, follow_ups } => {
                 let mut answer = Vec::new();
                 (part.steps)(operation, &mut answer)?;
-                return follow_ups.iter().try_for_each(|task| rules::follow_up(part, *at, task)).map(|()| answer);
+                return rules::follow_ups(part, *at, follow_ups).map(|()| answer);
             }
             Request::Once { receipt, operation } => {
                 let is_new = rules::receive(part, *receipt)?;
                 return if is_new { (part.steps)(operation, &mut Vec::new()) } else { Ok(()) }.map(nothing);
+            }
+            Request::ScheduleStatus(cursor) => return encode(&timetable::plan_of(part, *cursor)?.status(part)?),
+            Request::RunSchedule(cursor) => {
+                let plan = timetable::plan_of(part, *cursor)?;
+                plan.run_now(part, &timetable::usual_policy(&state, &plan))?
             }
             Request::Claim { .. } | Request::Run(_) | Request::Finish { .. } => {
                 return Err(Error::internal("no change"));
@@ -168,7 +185,7 @@ impl Job {
                 |task: Task| batch.attempt(|part| rules::start(part, &task, &claim.worker, nonce, claim.lease_ms));
             let started = picked.and_then(|task| task.map(start).transpose());
             match started {
-                Ok(Some(task)) => task.write_tuple(&mut rows).map(|()| count += 1)?,
+                Ok(Some(task)) => Task { details: None, ..task }.write_tuple(&mut rows).map(|()| count += 1)?,
                 Ok(None) => break,
                 Err(error) if count == 0 => return Err(error),
                 // Those that have started have to reach the worker.
@@ -206,6 +223,9 @@ impl Job {
 
     fn finish(&self, batch: &mut Batch<'_>, token: Token, result: &[u8], statements: &[u8]) -> Result<Vec<u8>> {
         let mut task = batch.attempt(|part| held(part, token, self.by))?;
+        if task.is_cancelling() {
+            return batch.attempt(|part| rules::cancel(part, task)).and(Err(rules::stale(token.id)));
+        }
         if task.state != State::Done {
             policy_of(&batch.ledger.state, &task.name)?;
             let loaded =

@@ -1,11 +1,12 @@
 //! The schedules whose cursors lie in this master's buckets, and when each is due.
 
-use super::batch::{self, RETRY_US};
+use super::batch::{self, Part, RETRY_US};
 use super::master::Master;
 use crate::host::clock;
 use crate::router::{self, submission::policy_of};
 use catalog::State;
-use model::{Code, Result, TierName};
+use catalog::op::FORMAT_7;
+use model::{Code, Error, Format, Result, TierName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,8 +18,10 @@ const FIRED_MAX: usize = 128;
 
 #[derive(Default)]
 pub struct Timetable {
-    /// The versions of programs and tables that the plans are of.
-    versions: (u64, u64),
+    /// The versions of programs and tables, and the format, that the plans are of.
+    versions: Option<(u64, u64, Format)>,
+    /// The clock at the last look.
+    seen_us: i64,
     /// Of all schedules of the tier, by their cursors.
     plans: BTreeMap<Id, Rc<Plan>>,
     timers: Timers,
@@ -42,18 +45,35 @@ fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) 
     if router.snapshot().tier_of_tasks(state.place_of(&schedule)).is_some_and(|its| its.tier != *tier) {
         return Ok(None);
     }
-    Plan::new(name, schedule, home).map(Some)
+    let mut plan = Plan::new(name, schedule, home)?;
+    (plan.is_paused, plan.may_rewind) = (state.programs.paused_schedules.contains(name), state.format >= FORMAT_7);
+    Ok(Some(plan))
+}
+
+/// Errors: `NoSuchTask` when the schedule with this cursor is gone, or is in another tier.
+pub fn plan_of(part: &Part<'_, '_>, cursor: Id) -> Result<Rc<Plan>> {
+    let plan = part.ledger.master.timetable.borrow().plans.get(&cursor).cloned();
+    plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
+}
+
+/// The policy of a schedule's handler. A task whose handler is gone waits for it, and shows that.
+pub fn usual_policy(state: &State, plan: &Plan) -> Policy {
+    policy_of(state, &plan.schedule.submission.task).cloned().unwrap_or_default()
 }
 
 impl Timetable {
     /// The catalog or the buckets have changed.
     pub fn follow(&mut self, state: &State, tier: &TierName, agenda: &mut Agenda) {
-        let versions = (state.programs.version, state.schema.version);
-        if std::mem::replace(&mut self.versions, versions) != versions {
+        let versions = (state.programs.version, state.schema.version, state.format);
+        if self.versions.replace(versions) != Some(versions) {
             self.plan(state, tier);
             let unplanned = agenda.cursors.iter().filter(|cursor| !self.plans.contains_key(cursor));
             unplanned.for_each(|cursor| agenda.timers.set(0, *cursor));
         }
+        self.review_all(agenda);
+    }
+
+    fn review_all(&mut self, agenda: &Agenda) {
         (self.timers, self.held) = Default::default();
         self.plans.keys().filter(|cursor| agenda.owns(**cursor)).for_each(|cursor| self.timers.set(0, *cursor));
     }
@@ -72,7 +92,12 @@ impl Timetable {
         self.timers.next_us()
     }
 
-    pub fn take_due(&mut self, now_us: i64) -> Vec<Id> {
+    pub fn take_due(&mut self, agenda: &Agenda, now_us: i64) -> Vec<Id> {
+        let back_us = std::mem::replace(&mut self.seen_us, now_us) - now_us;
+        if back_us > SECOND && !self.plans.is_empty() {
+            log::warn!("schedules: the clock has gone back by {} s", back_us / SECOND);
+            self.review_all(agenda);
+        }
         self.timers.take(now_us, FIRED_MAX)
     }
 
@@ -88,9 +113,7 @@ pub fn fire(master: &'static Master, cursors: Vec<Id>) -> Result<()> {
     let job = move |batch: &mut batch::Batch<'_>, at: usize| {
         let (cursor, state) = (cursors[at], batch.ledger.state.clone());
         let Some(plan) = master.timetable.borrow().plans.get(&cursor).cloned() else { return Ok(()) };
-        // A task whose handler is gone waits for it, and shows that.
-        let usual = policy_of(&state, &plan.schedule.submission.task).cloned().unwrap_or_else(|_| Policy::default());
-        let next = batch.attempt(|part| plan.fire(part, &usual));
+        let next = batch.attempt(|part| plan.fire(part, &usual_policy(&state, &plan)));
         let mut timetable = master.timetable.borrow_mut();
         match next {
             Ok(Next::At(at_us)) => timetable.timers.set(at_us, cursor),

@@ -62,3 +62,12 @@ proptest! {
         prop_assert_eq!(kept, contents(&mut master));
     }
 }
+
+#[test]
+fn arrivals_show_the_right_time_again_after_a_clock_that_was_far_ahead() {
+    let mut master = Master::new();
+    let right_us = std::mem::replace(&mut master.now_us, 1 << 50);
+    master.submit(1, json!({})).unwrap();
+    master.now_us = right_us;
+    assert_eq!([1, 2].map(|key| master.submit(key, json!({})).unwrap().created_us), [right_us, right_us + 1]);
+}

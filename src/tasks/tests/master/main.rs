@@ -187,3 +187,59 @@ fn a_follow_up_is_not_forgotten_while_it_may_be_delivered_again() {
     rules::unlink(&mut master, task.id()).unwrap();
     assert_eq!(master.agenda.history.count(), 1);
 }
+
+#[test]
+fn a_postponed_attempt_is_not_counted_and_makes_no_pause_longer() {
+    let mut master = Master::new();
+    let mut task = master.submit(1, json!({"attempts": 2})).unwrap();
+    let later = Failure { retry_after_ms: Some(0), is_postponed: true, ..Failure::default() };
+    let failure = Failure { message: "no".into(), ..Failure::default() };
+    for failure in std::iter::repeat_n(&later, 20).chain([&failure]) {
+        task = rules::fail(&mut master, &task, rules::unclaimed(&task), failure).unwrap();
+    }
+    assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND), (State::Waiting, 21, 1));
+    task = rules::fail(&mut master, &task, rules::unclaimed(&task), &failure).unwrap();
+    let failed: Vec<u32> = task.details.as_ref().unwrap().errors.iter().map(|failed| failed.attempt).collect();
+    assert_eq!((task.state, failed), (State::Dead, vec![21, 22]));
+    assert_eq!(rules::retry(&mut master, &task).unwrap().attempts_max, 2);
+}
+
+#[test]
+fn a_task_that_is_being_cancelled_ends_so_however_its_attempt_ends() {
+    type End = fn(&mut Master, &Task) -> Result<()>;
+    let ends: [End; 4] = [
+        |master, task| rules::interrupt(master, task, Interruption::Released).map(drop),
+        |master, task| rules::interrupt(master, task, Interruption::WorkerGone).map(drop),
+        |master, task| rules::fail(master, task, task.clone(), &Failure::default()).map(drop),
+        |master, task| rules::unstart(master, task.token().unwrap()),
+    ];
+    for end in ends {
+        let mut master = Master::new();
+        let task = master.submit(1, json!({})).unwrap();
+        let started = master.start(&task);
+        let marked = rules::begin_cancel(&mut master, &started).unwrap();
+        assert_eq!(marked.state, State::Running);
+        end(&mut master, &marked).unwrap();
+        assert_eq!((master.rows[&task.id()].state, master.rows[&task.id()].token()), (State::Cancelled, None));
+    }
+}
+
+#[test]
+fn follow_ups_for_an_ordered_queue_leave_in_their_order_also_from_the_next_master() {
+    let settings = [("line".to_owned(), tasks::Queue { ordered: true, waiting_max: 1, ..Default::default() })].into();
+    let mut master = Master::new();
+    master.agenda.configure(&settings);
+    master.read_all();
+    let task = |number| Task { home: 1, number, queue: Some("line".into()), ..Task::default() };
+    rules::follow_ups(&mut master, Id { home: 2, number: 0 }, &(0..30).map(task).collect::<Vec<_>>()).unwrap();
+    master.agenda = Agenda::new(BUCKETS);
+    master.agenda.configure(&settings);
+    master.read_all();
+    for number in 1..30 {
+        let due = master.agenda.errands.take(master.now_us, usize::MAX);
+        let may_leave = |id: &Id| master.agenda.followers(&master.rows[id], 0).unwrap().is_some();
+        let [first] = due.into_iter().filter(may_leave).collect::<Vec<_>>()[..] else { panic!("not one is the first") };
+        assert_eq!(master.rows[&first].link_number, Some(number));
+        rules::unlink(&mut master, first).unwrap();
+    }
+}

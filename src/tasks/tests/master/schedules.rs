@@ -28,10 +28,44 @@ fn lines_mean_what_they_do_to_cron() {
         ("0 0 13 * 5", ["2027-01-08 00:00", "2027-01-13 00:00", "2027-01-15 00:00"]),
         ("5,7 4 * * 7", ["2027-01-03 04:05", "2027-01-03 04:07", "2027-01-10 04:05"]),
         ("0 0 29 feb *", ["2028-02-29 00:00", "2032-02-29 00:00", "2036-02-29 00:00"]),
+        ("0 9 * * sat-sun", ["2027-01-02 09:00", "2027-01-03 09:00", "2027-01-09 09:00"]),
+        ("0 0 * * sat-mon", ["2027-01-02 00:00", "2027-01-03 00:00", "2027-01-04 00:00"]),
+        ("0 23-1 1 * ?", ["2027-01-01 01:00", "2027-01-01 23:00", "2027-02-01 00:00"]),
+        ("0 0 1 dec-feb *", ["2027-02-01 00:00", "2027-12-01 00:00", "2028-01-01 00:00"]),
+        ("*/60 */24 * * *", ["2027-01-02 00:00", "2027-01-03 00:00", "2027-01-04 00:00"]),
+        ("0 0 L * ?", ["2027-01-31 00:00", "2027-02-28 00:00", "2027-03-31 00:00"]),
+        ("0 0 15,l-1 * *", ["2027-01-15 00:00", "2027-01-30 00:00", "2027-02-15 00:00"]),
+        ("0 0 ? * fri#2", ["2027-01-08 00:00", "2027-02-12 00:00", "2027-03-12 00:00"]),
+        ("0 0 * * 7L", ["2027-01-31 00:00", "2027-02-28 00:00", "2027-03-28 00:00"]),
+        ("0 0 * feb sun#5", ["2032-02-29 00:00", "2060-02-29 00:00", "2088-02-29 00:00"]),
+        ("@midnight", ["2027-01-02 00:00", "2027-01-03 00:00", "2027-01-04 00:00"]),
+        ("@annually", ["2028-01-01 00:00", "2029-01-01 00:00", "2030-01-01 00:00"]),
         ("@monthly", ["2027-02-01 00:00", "2027-03-01 00:00", "2027-04-01 00:00"]),
     ] {
         assert_eq!(periods(line, "UTC", "2027-01-01 00:00:00"), expected, "{line}");
     }
+}
+
+#[test]
+fn a_line_that_can_not_be_followed_is_refused() {
+    for line in ["*/90 * * * *", "*/0 * * * *", "? * * * *", "0 0 L-31 * *", "0 0 * * L", "0 0 * * 1#6", "0 0 * * 1#0"]
+    {
+        assert!(plan(json!({"cron": line})).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn a_line_with_a_star_follows_the_clock_through_its_changes() {
+    let berlin = |line, after| periods(line, "Europe/Berlin", after);
+    let autumn = ["2027-10-31 00:45", "2027-10-31 01:00", "2027-10-31 01:15"];
+    assert_eq!(berlin("*/15 * * * *", "2027-10-31 00:30:00"), autumn);
+    let autumn = ["2027-10-31 00:07", "2027-10-31 01:07", "2027-10-31 02:07"];
+    assert_eq!(berlin("7 * * * *", "2027-10-31 00:00:00"), autumn);
+    let spring = ["2027-03-28 00:07", "2027-03-28 01:07", "2027-03-28 02:07"];
+    assert_eq!(
+        [berlin("7 * * * *", "2027-03-28 00:00:00"), berlin("7 0-23 * * *", "2027-03-28 00:00:00")],
+        [spring; 2]
+    );
 }
 
 #[test]
@@ -68,7 +102,51 @@ fn missed_periods_run_as_the_schedule_says() {
     assert_eq!(fired("last", &[3_000_000_059]), [50_000_000]);
 }
 
+const YEAR: i64 = 365 * 86_400;
+
+#[test]
+fn a_schedule_goes_on_after_a_clock_that_was_ahead() {
+    assert_eq!(fired("last", &[60, YEAR, 70, 120, 180]), [1, YEAR / 60, 2, 3]);
+    // The period that fired an hour early does not fire again.
+    assert_eq!(fired("last", &[60, 3_600, 70, 120, 3_540, 3_600, 3_660]), [1, 60, 2, 59, 61]);
+}
+
+#[test]
+fn a_clock_that_was_far_behind_repeats_no_period_when_it_is_corrected() {
+    let minute = YEAR / 60;
+    assert_eq!(fired("last", &[YEAR, 10, YEAR + 2, YEAR + 60]), [minute, minute + 1]);
+    let day: Vec<i64> = (1..=1_441).collect();
+    assert_eq!(fired("all", &[86_400, 10, 86_402, 86_460]), day);
+}
+
+#[test]
+fn the_status_shows_runs_skipped_periods_and_their_cause() {
+    let (mut plan, mut master, usual) = (plan(json!({"every": 60})).unwrap(), Master::new(), Policy::default());
+    for minute in [1, 2, 5] {
+        master.now_us = minute * 60 * SECOND;
+        plan.fire(&mut master, &usual).unwrap();
+    }
+    let (task, status) = (master.next().unwrap(), plan.status(&mut master).unwrap());
+    assert_eq!((status.last_run_us, status.next_run_us), (Some(60 * SECOND), Some(360 * SECOND)));
+    assert_eq!((status.last_task, status.skipped), (Some(task.id()), 4));
+    assert!(status.problem.unwrap().contains(&task.id().to_string()));
+    assert_eq!(plan.run_now(&mut master, &usual).unwrap_err().code, model::Code::InUse);
+
+    master.complete(&task);
+    (plan.is_paused, master.now_us) = (true, 600 * SECOND);
+    plan.fire(&mut master, &usual).unwrap();
+    plan.is_paused = false;
+    assert_eq!((plan.fire(&mut master, &usual), master.next()), (Ok(Next::At(660 * SECOND)), None));
+    assert_eq!(plan.status(&mut master).unwrap().problem, None);
+}
+
 proptest! {
+    #[test]
+    fn no_period_fires_twice_while_the_clock_jumps_by_less_than_hours(clock in prop::collection::vec(0..9_000_i64, 1..30)) {
+        let minutes = fired("last", &clock);
+        prop_assert_eq!(minutes.iter().collect::<std::collections::BTreeSet<_>>().len(), minutes.len());
+    }
+
     #[test]
     fn each_period_fires_once_however_the_clock_jumps(clock in prop::collection::vec(0..3_000_i64, 1..20)) {
         prop_assert_eq!(fired("all", &clock), (1..=clock.iter().max().unwrap() / 60).collect::<Vec<_>>());

@@ -1,0 +1,55 @@
+//! Log lines about tasks that fail and schedules that skip periods. The master writes them once the change is committed.
+
+use crate::host::Deadline;
+use log::Level;
+use model::temporal::format_timestamp;
+use std::cell::Cell;
+use tasks::{State, Task};
+
+/// Lines of one level in a second. An outage can fail a million tasks, and `_pico_task` has them all.
+const LINES_MAX: usize = 100;
+
+/// The end of the present second, and how many lines were due in it.
+type Window = Cell<Option<(Deadline, usize)>>;
+
+thread_local! {
+    static ERRORS: Window = const { Cell::new(None) };
+    static WARNINGS: Window = const { Cell::new(None) };
+}
+
+/// Logs a committed change of a row, if an operator should know of it.
+pub fn note(old: Option<&Task>, new: &Task) {
+    let error = new.error.as_deref().unwrap_or_default();
+    let task = || format!("task {} {}", new.name, new.id());
+    match new.state {
+        State::Dead | State::Lost if old.is_none_or(|old| old.state != new.state) && has_room(Level::Error) => {
+            let state = new.state.name().unwrap_or_default();
+            log::error!("{} is {state} after attempt {}: {error}", task(), new.attempt);
+        }
+        State::Waiting if old.is_some_and(|old| has_failed(old, new)) && has_room(Level::Warn) => {
+            let next = format_timestamp(new.at_us.max(new.created_us), true);
+            log::warn!("{}: attempt {} failed, the next is due at {next}: {error}", task(), new.attempt);
+        }
+        State::Cursor if new.is_skipping() && !old.is_some_and(Task::is_skipping) && has_room(Level::Warn) => {
+            log::warn!("schedule {} skips periods: see _pico_schedule", new.name);
+        }
+        _ => {}
+    }
+}
+
+/// Whether the change is the end of an attempt that failed or lost its instance: not one that was postponed or given back.
+fn has_failed(old: &Task, new: &Task) -> bool {
+    let has_ended = new.attempt > old.attempt || new.attempt == old.attempt && old.state == State::Running;
+    has_ended && (new.attempts_max == old.attempts_max || new.strikes > old.strikes)
+}
+
+fn has_room(level: Level) -> bool {
+    let window = if level == Level::Error { &ERRORS } else { &WARNINGS };
+    let (until, count) =
+        window.get().filter(|(until, _)| !until.has_passed()).unwrap_or((Deadline::after_ms(1_000), 0));
+    window.set(Some((until, count + 1)));
+    if count == LINES_MAX {
+        log::log!(level, "tasks: more than {LINES_MAX} such lines in a second; see _pico_task for the rest");
+    }
+    count < LINES_MAX
+}

@@ -1,0 +1,45 @@
+//! The last field of a row, which most rows lack. It is no column of the table, and older builds can not read it: the
+//! module stores it from format 7 on.
+
+use crate::schedule::Progress;
+use serde::{Deserialize, Serialize};
+
+/// How many failed attempts a row remembers, and how much of each error.
+const ERRORS_MAX: usize = 10;
+const ERROR_BYTES_MAX: usize = 300;
+
+/// Stored as an array: new fields go last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Details {
+    /// Attempts that were postponed or interrupted. Each has raised `attempts_max` by one.
+    pub uncounted: u32,
+    /// The length of the lease that an outside worker last asked for.
+    pub lease_ms: Option<u64>,
+    /// The task was cancelled while its `compute` ran. It stays `running` until that has stopped.
+    pub is_cancelling: bool,
+    /// The last failed attempts, oldest first.
+    pub errors: Vec<FailedAttempt>,
+    /// In the cursor of a schedule.
+    pub progress: Option<Progress>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedAttempt {
+    pub attempt: u32,
+    pub at_us: i64,
+    pub error: String,
+}
+
+impl Details {
+    pub(crate) fn note_error(&mut self, attempt: u32, at_us: i64, error: &str) {
+        self.errors.drain(..self.errors.len().saturating_sub(ERRORS_MAX - 1));
+        let error = error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
+        self.errors.push(FailedAttempt { attempt, at_us, error });
+    }
+
+    /// About what it adds to a row.
+    pub(crate) fn bytes(&self) -> usize {
+        16 + self.errors.iter().map(|failed| 16 + failed.error.len()).sum::<usize>()
+    }
+}

@@ -179,6 +179,10 @@ local PRINTERS = {table = print_table, csv = print_csv, json = function(result) 
 
 --- Prints the result of `picodata.sql` as 'table' (the default), 'csv' or 'json'.
 function output.result(result, format)
+    -- The rows that the statements of a transaction have returned; JSON has them within its one line.
+    for _, inner in ipairs(format ~= 'json' and result.results or {}) do
+        if inner.metadata then output.result(inner, format) end
+    end
     PRINTERS[format or 'table'](result)
 end
 

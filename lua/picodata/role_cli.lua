@@ -75,7 +75,7 @@ local function show(role)
     end
     if role.extra_migrations then
         local files = table.concat(role.extra_migrations, ', ')
-        output.line(('applied by a version that does not run: %s; `rollback --down` undoes them'):format(files))
+        output.line(('migrations of a version that does not run are still applied: %s'):format(files))
     end
     return 0
 end

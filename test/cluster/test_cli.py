@@ -219,6 +219,8 @@ def test_a_transaction_is_sent_as_one(shop):
     status, _, err = run("sql", address(shop[0]), text="BEGIN; UPDATE account SET n = 1 WHERE id = 1;\n")
     assert status == 1 and "COMMIT" in err
     assert shop[0].sql("SELECT n FROM account") == [[7]]
+    reading = "BEGIN; SELECT n FROM account WHERE id = 1; COMMIT"
+    assert run("sql", address(shop[0]), "--csv", "-c", reading)[:2] == (0, "n\n7\n")
 
 
 def test_semicolons_in_strings_and_comments_end_no_statement(shop):

@@ -84,9 +84,7 @@ impl Script {
         let differs = |file: &&Migration| known(file).is_some_and(|known| known.digest != file.digest);
         if let Some(file) = release.migrations.iter().find(differs) {
             let error = Error::new(Code::AlreadyExists, format!("{} has run with other statements", file.name));
-            return Err(error.with_hint(
-                "leave it as it was and put the change into a new file, or undo it with `rollback --down`",
-            ));
+            return Err(error.with_hint("leave it as it was, and put the change into a new file"));
         }
         if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
             let error = Error::new(Code::AlreadyExists, format!("{} was undone only in part", file.name));

@@ -133,17 +133,29 @@ const MESSAGE_BYTES_MIN: usize = 255;
 /// Stands for what was cut off.
 const CUT: &str = "...";
 
+/// The numbers that applications may raise as their own: those between Tarantool's codes and ours.
+pub const OWN_NUMBERS: std::ops::Range<u32> = 400..20_000;
+
 /// An error on its way to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Error {
     pub code: Code,
     pub message: String,
     pub hint: Option<String>,
+    /// The number that a user's program has raised, which callers get in place of that of `Code::Procedure`.
+    #[serde(skip)]
+    pub own_number: Option<u16>,
 }
 
 impl Error {
     pub fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), hint: None }
+        Self { code, message: message.into(), hint: None, own_number: None }
+    }
+
+    /// The error of a user's program with a number of its own; None if the number is not one of `OWN_NUMBERS`.
+    pub fn of_application(number: u32, message: &str) -> Option<Self> {
+        let own_number = Some(u16::try_from(number).ok().filter(|_| OWN_NUMBERS.contains(&number))?);
+        Some(Self { own_number, ..Self::new(Code::Procedure, message) })
     }
 
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
@@ -161,7 +173,7 @@ impl Error {
     }
 
     pub fn number(&self) -> u32 {
-        self.code as u32
+        self.own_number.filter(|_| self.code == Code::Procedure).map_or(self.code as u32, u32::from)
     }
 
     /// The message and the hint as one text of at most `bytes_max` bytes, which are some hundred: the message is cut before the

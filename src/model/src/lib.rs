@@ -13,6 +13,7 @@ pub mod ids;
 pub mod json;
 pub mod location;
 pub mod msgpack;
+pub mod nested;
 pub mod options;
 pub mod program;
 pub mod routine;

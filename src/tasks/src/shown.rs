@@ -2,6 +2,7 @@
 
 use crate::{FailedAttempt, State, Task};
 use model::msgpack::{write_array_len, write_int, write_map_len, write_str};
+use model::nested::invalid_text_as_binary;
 use model::temporal::format_timestamp;
 use serde_bytes::ByteBuf;
 
@@ -30,7 +31,7 @@ impl Map {
     }
 
     fn payload(&mut self, name: &str, bytes: &Option<ByteBuf>) {
-        bytes.iter().for_each(|bytes| self.field(name).extend_from_slice(bytes));
+        bytes.iter().for_each(|bytes| self.field(name).extend_from_slice(&invalid_text_as_binary(bytes)));
     }
 
     fn time(&mut self, name: &str, time_us: i64) {
@@ -63,7 +64,7 @@ impl Map {
         self.text("table", task.table.as_deref());
         write_int(self.field("attempt"), task.attempt.into());
         if is_trusted {
-            key(task).inspect(|key| self.field("key").extend_from_slice(key));
+            key(task).inspect(|key| self.field("key").extend_from_slice(&invalid_text_as_binary(key)));
             self.payload("args", &task.args);
             self.text("idempotency_key", task.idempotency_key.as_deref());
         }

@@ -80,6 +80,8 @@ impl Submission {
 
     pub(crate) fn of(options: &Options<'_>) -> Result<Submission> {
         let args = options.array("args")?;
+        // A worker that could not read one task would lose all others of its claim.
+        model::nested::check_keys(args).map_err(|error| error.about("the arguments of the task"))?;
         let takes_time = || "seconds since 1970, or a time such as '2027-01-31 08:00:00+01'".into();
         Ok(Submission {
             task: options.required_name("task")?.to_owned(),

@@ -212,5 +212,5 @@ fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
     if !is_whole && may_try_again {
         (code, hint) = (Code::Unknown, Some("all other rows are written: write only these again".into()));
     }
-    Err(Error { code, message, hint })
+    Err(Error { hint, ..Error::new(code, message) })
 }

@@ -82,7 +82,7 @@ impl Execution<'_> {
                     let message = format!("{done} of {} changes are made, then: {}", drops.len(), error.message);
                     // The error is no longer one that can be tried again as if nothing had happened.
                     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
-                    return Err(Error { code, message, hint: error.hint });
+                    return Err(Error { code, message, ..error });
                 }
                 result => result?,
             };

@@ -195,7 +195,7 @@ impl Changer<'_> {
 fn in_part(changed: u64, error: Error) -> Error {
     let message = format!("{IN_PART}. {changed} rows were changed, then: {}", error.message);
     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
-    Error { code, message, hint: error.hint }
+    Error { code, message, ..error }
 }
 
 pub(in crate::front) fn coerced(table: &Table, column: usize, value: Value) -> Result<Value> {

@@ -1,4 +1,4 @@
 std = 'luajit'
 -- What Tarantool adds.
 read_globals = {'box', '_TARANTOOL', 'tonumber64', 'utf8',
-    os = {fields = {'environ', 'setenv'}}, table = {fields = {'copy', 'deepcopy'}}}
+    package = {fields = {'search'}}, os = {fields = {'environ', 'setenv'}}, table = {fields = {'copy', 'deepcopy'}}}

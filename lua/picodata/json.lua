@@ -12,22 +12,35 @@ local function number_text(number)
     return ('%.17g'):format(number)
 end
 
-local function text_of(value)
+local function text_of(value, step)
+    step()
     if type(value) ~= 'table' then
         local is_finite = type(value) == 'number' and value - value == 0
         return is_finite and number_text(value) or json.encode(value)
     end
     local is_map, parts = getmetatable(value).__serialize == 'map', {}
     for key, item in (is_map and pairs or ipairs)(value) do
-        table.insert(parts, (is_map and json.encode(tostring(key)) .. ':' or '') .. text_of(item))
+        table.insert(parts, (is_map and json.encode(tostring(key)) .. ':' or '') .. text_of(item, step))
     end
     return (is_map and '{%s}' or '[%s]'):format(table.concat(parts, ','))
 end
 
+--- The JSON of a MessagePack value. `pause`, if given, is called before and after each slice of this many values.
+local function of_msgpack(bytes, pause, slice_values)
+    local count = 0
+    local function step()
+        if pause and count % slice_values == 0 then pause() end
+        count = count + 1
+    end
+    if pause then pause() end
+    return text_of(msgpack.decode(bytes), step)
+end
+
 return {
     number_text = number_text,
+    of_msgpack = of_msgpack,
     encode = function(value)
         -- MessagePack says which tables are arrays, and bounds their depth.
-        return text_of((msgpack.decode(msgpack.encode(value))))
+        return of_msgpack(msgpack.encode(value))
     end,
 }

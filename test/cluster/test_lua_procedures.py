@@ -131,7 +131,8 @@ def test_global_tables_can_be_read(bank):
 
 def test_what_has_begun_is_never_run_again_by_itself(bank):
     # 20005 is NOT_READY, which can be tried again where nothing was done.
-    raises = "begun = (begun or 0) + 1 box.error({code = 20005, reason = 'not yet'})"
+    count = "local outside = getmetatable(_G) and getmetatable(_G).__index or _G outside.begun = (begun or 0) + 1"
+    raises = count + " box.error({code = 20005, reason = 'not yet'})"
     procedure(bank, raises)
     code, message = error(bank[0], "CALL t()")[:2]
     assert (code, "after the function had begun" in message) == (UNKNOWN, True), message
@@ -146,7 +147,8 @@ def test_what_has_begun_is_never_run_again_by_itself(bank):
 
 
 def test_its_time_can_be_over(bank):
-    procedure(bank, "gone_on = false require('fiber').sleep(5) gone_on = true")
+    body = "outside.gone_on = false pcall(require('fiber').sleep, 5) outside.gone_on = true"
+    procedure(bank, "local outside = getmetatable(_G).__index " + body)
     started = time.monotonic()
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         bank[0].call("call", None, None, None, "t", [], {"timeout": 0.2})

@@ -291,7 +291,7 @@ def test_a_role_that_leaks_is_loaded_anew_before_memory_runs_out(workshop):
         "local kept = {} function role.functions.f(n) table.insert(kept, ('x'):rep(4e6) .. n) return #kept end",
     )
     held = [db.call("role.call", "leak.f", [n]) for n in range(100)]
-    assert max(held) < 20 and "loaded anew" in db.log()
+    assert max(held) < 20 and "role leak: loaded anew" in db.log()
 
 
 def test_migrations_run_once_and_down_only_on_request(db):

@@ -86,6 +86,9 @@ pub fn unreadable_storage() -> Option<String> {
 
 /// An error as IPROTO and Tarantool's diagnostics carry it. Our codes stay; Tarantool's are mapped, and its words kept.
 pub fn from_wire(number: u32, message: &str) -> Error {
+    if let Some(error) = Error::of_application(number, message) {
+        return error;
+    }
     match Code::from_number(number) {
         Some(code) => Error::from_text(code, message),
         None => {

@@ -3,7 +3,7 @@
 //! Errors leave by `luaT_error`, which unwinds through C frames: at that point nothing with a destructor is alive here.
 
 use super::tuple::Tuple;
-use super::{door, error, guard};
+use super::{door, error, guard, supervisor, traceback};
 use model::{Code, Error, Result};
 use std::ffi::{CStr, c_char, c_int};
 use tarantool::ffi::tarantool::BoxTuple;
@@ -42,7 +42,7 @@ pub unsafe fn open(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c
 /// # Safety
 /// As `answer_bytes`.
 pub unsafe fn around_function(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<()>) -> c_int {
-    let mut has_raised = false;
+    let mut raised_at = None;
     let result = guard::contain(|| {
         // SAFETY: reads the stack of this call.
         if unsafe { lua::lua_gettop(l) != 1 || lua::lua_type(l, 1) != lua::LUA_TFUNCTION } {
@@ -50,24 +50,20 @@ pub unsafe fn around_function(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut()
         }
         // SAFETY: the function is on the stack, and whatever it raises stops at `lua_pcall`.
         f(&mut || {
-            has_raised = unsafe { lua::lua_pcall(l, 0, 1, 0) } != 0;
-            !has_raised
+            raised_at = unsafe { traceback::protected_call(l, 0) }.err();
+            raised_at.is_none()
         })
     });
-    match result {
-        Ok(()) => 1,
-        // SAFETY: what was raised is on top of the stack; nothing with a destructor is alive.
-        Err(error) if has_raised => {
-            drop(error);
-            unsafe { lua::lua_error(l) }
-        }
-        Err(error) => {
-            error::raise(&error);
-            drop(error);
-            // SAFETY: as before; the error is in Tarantool's diagnostics.
-            unsafe { luaT_error(l) }
-        }
+    let Err(error) = result else { return 1 };
+    let has_raised = raised_at.is_some();
+    match raised_at.take() {
+        // SAFETY: the function's error is on top of the stack.
+        Some(traceback) => unsafe { traceback::keep(l, traceback) },
+        None => _ = error::raise(&error),
     }
+    drop((error, raised_at));
+    // SAFETY: the error is on the stack or in Tarantool's diagnostics; nothing with a destructor is alive.
+    unsafe { if has_raised { lua::lua_error(l) } else { luaT_error(l) } }
 }
 
 /// Runs `f` as the body of a Lua C function that returns one string of bytes, or raises.
@@ -149,7 +145,8 @@ pub unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
                 return Err(Error::new(Code::Argument, "core.call takes a name and the arguments as MessagePack"));
             };
             let name = std::str::from_utf8(name).map_err(|_| Error::new(Code::Argument, "the name is not UTF-8"))?;
-            door::find(name).ok_or_else(|| door::not_open(name))?.run(args)
+            let door = door::find(name).ok_or_else(|| door::not_open(name))?;
+            supervisor::giving_way_after_waits(|| door.run(args))
         })
     }
 }

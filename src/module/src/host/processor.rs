@@ -11,14 +11,15 @@
 //! parked. Threads that park and wake by the microsecond pay for a flag, and those that yield by themselves for a
 //! signal now and then.
 
-use super::clock;
+use super::{clock, symbols};
 use std::cell::OnceCell;
 use std::ptr;
-use std::sync::Once;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, compiler_fence};
 
-/// The signal of the timers, and of the supervisor. By default nothing is done about it, and neither Tarantool nor tokio uses it.
-pub(super) const SIGNAL: libc::c_int = libc::SIGURG;
+/// The signal of the timers, and of the supervisor. Tarantool 2.11 and later have a handler for it, by which an operator
+/// interrupts a long request; it still gets the signals that are not ours.
+const SIGNAL: libc::c_int = libc::SIGURG;
 /// How often a thread is interrupted that does not yield by itself, and how often it is looked whether one does.
 const TURN_NS: i64 = 300_000;
 const LOOK_NS: i64 = 2_000_000;
@@ -90,8 +91,7 @@ pub fn give_way() {
 
 impl Turns {
     fn of_this_thread() -> &'static Self {
-        static HANDLER: Once = Once::new();
-        HANDLER.call_once(install_handler);
+        install_handler();
         let turns = Box::into_raw(Box::new(Self {
             timer: None,
             is_parked: AtomicBool::new(false),
@@ -164,25 +164,59 @@ fn cpu_ns() -> u64 {
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
+/// The action that the signal had before ours.
+static PREVIOUS: OnceLock<libc::sigaction> = OnceLock::new();
+
 pub(super) fn install_handler() {
-    // SAFETY: the structure lives on this stack, 0 is a value of all its fields, and the handler has the type that goes
+    // SAFETY: the structures live on this stack, 0 is a value of all their fields, and the handler has the type that goes
     // with SA_SIGINFO.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
+    PREVIOUS.get_or_init(|| unsafe {
+        let (mut action, mut previous): (libc::sigaction, libc::sigaction) = std::mem::zeroed();
         action.sa_sigaction = on_signal as *const () as usize;
         action.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART;
-        libc::sigaction(SIGNAL, &raw const action, ptr::null_mut());
+        libc::sigaction(SIGNAL, &raw const action, &raw mut previous);
+        previous
+    });
+}
+
+/// Has `supervisor::on_signal` run on the tx thread. The signal is a queued one, because Tarantool sends plain ones to
+/// that thread itself.
+///
+/// # Safety
+/// The thread is alive.
+pub(super) unsafe fn signal_supervisor(tx: libc::pthread_t) {
+    // SAFETY: by the caller's promise.
+    unsafe { libc::pthread_sigqueue(tx, SIGNAL, libc::sigval { sival_ptr: supervisor_mark() }) };
+}
+
+fn supervisor_mark() -> *mut libc::c_void {
+    (&raw const PREVIOUS).cast_mut().cast()
+}
+
+/// # Safety
+/// The arguments are those of a signal handler.
+unsafe fn call_previous_handler(signal: libc::c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
+    type Plain = extern "C" fn(libc::c_int);
+    type WithInfo = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);
+    let is_handler = |previous: &&libc::sigaction| ![libc::SIG_DFL, libc::SIG_IGN].contains(&previous.sa_sigaction);
+    let Some(previous) = PREVIOUS.get().filter(is_handler) else { return };
+    // SAFETY: the flag tells the handler's type.
+    unsafe {
+        match previous.sa_flags & libc::SA_SIGINFO {
+            0 => symbols::function::<Plain>(previous.sa_sigaction)(signal),
+            _ => symbols::function::<WithInfo>(previous.sa_sigaction)(signal, info, context),
+        }
     }
 }
 
 /// Makes system calls only, and leaves `errno` as it is.
-extern "C" fn on_signal(_: libc::c_int, info: *mut libc::siginfo_t, _: *mut libc::c_void) {
+extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
     // SAFETY: the kernel hands over a valid structure. The value of a timer's signal is the pointer that the timer was
     // made with; signals that a process sends have another code.
     unsafe {
         let errno = libc::__errno_location();
         let before = *errno;
-        if (*info).si_code == libc::SI_TKILL {
+        if (*info).si_code == libc::SI_QUEUE && (*info).si_value().sival_ptr == supervisor_mark() {
             super::supervisor::on_signal();
         } else if (*info).si_code == libc::SI_TIMER {
             let turns = &*(*info).si_value().sival_ptr.cast::<Turns>();
@@ -194,6 +228,8 @@ extern "C" fn on_signal(_: libc::c_int, info: *mut libc::siginfo_t, _: *mut libc
                 turns.set_interval(TURN_NS);
                 turns.offer();
             }
+        } else {
+            call_previous_handler(signal, info, context);
         }
         *errno = before;
     }

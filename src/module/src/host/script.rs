@@ -2,6 +2,7 @@
 //! raised coming back as an error.
 
 use super::lua::bytes_arg;
+use super::traceback;
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
 use std::cell::RefCell;
@@ -20,6 +21,7 @@ pub struct Script {
     pub uses: &'static [&'static Script],
 }
 
+pub static OWN: Script = Script { name: c"=picodata.own", source: include_str!("own.lua"), uses: &[] };
 pub static COMMON: Script = Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
 
 #[derive(Clone, Copy)]
@@ -35,18 +37,32 @@ impl<'a> From<&'a str> for Arg<'a> {
     }
 }
 
-/// What Lua raised. An error of ours keeps its code; all others are `Procedure`.
+/// An error from Lua. One of ours keeps its code; all others are `Procedure`, some with the application's own number.
 #[derive(Clone, Debug)]
 pub struct Raised {
     pub error: Error,
     /// What the handler of a task wants done about it.
     pub retry_after_ms: Option<u64>,
     pub gives_up: bool,
+    /// The frames of users' code, until `with_traceback` moves them into the message.
+    pub traceback: String,
+}
+
+impl Raised {
+    /// Appends the traceback to the message, unless that has said it all, or the program has ended on purpose.
+    pub fn with_traceback(mut self) -> Self {
+        let traceback = std::mem::take(&mut self.traceback);
+        let is_deliberate = self.retry_after_ms.is_some() || self.gives_up || self.error.own_number.is_some();
+        if !traceback.is_empty() && !is_deliberate && !self.error.message.starts_with(&format!("{traceback}:")) {
+            self.error.message += &format!(" (traceback: {traceback})");
+        }
+        self
+    }
 }
 
 impl From<Error> for Raised {
     fn from(error: Error) -> Self {
-        Self { error, retry_after_ms: None, gives_up: false }
+        Self { error, retry_after_ms: None, gives_up: false, traceback: String::new() }
     }
 }
 
@@ -69,7 +85,7 @@ impl Script {
         // SAFETY: nothing else uses the thread, its stack is empty and has room for 20 values, and all Lua runs in
         // protected calls. Strings are copied before the stack is emptied.
         let result = unsafe {
-            let has_returned = self.push(l) && {
+            let called = if self.push(l) {
                 lua::lua_getfield(l, -1, function.as_ptr());
                 for arg in args {
                     match *arg {
@@ -78,9 +94,11 @@ impl Script {
                         Arg::Nil => lua::lua_pushnil(l),
                     }
                 }
-                lua::lua_pcall(l, args.len() as c_int, 1, 0) == 0
+                protected_call(l, args.len() as c_int)
+            } else {
+                Err(raised(l))
             };
-            let result = if has_returned { Ok(bytes_arg(l, -1).unwrap_or_default().to_vec()) } else { Err(raised(l)) };
+            let result = called.map(|()| bytes_arg(l, -1).unwrap_or_default().to_vec());
             lua::lua_settop(l, 0);
             result
         };
@@ -109,6 +127,22 @@ impl Script {
     }
 }
 
+/// Calls the function below these arguments, and leaves its first result or its error on top of the stack.
+///
+/// # Safety
+/// `l` is the running thread, and its stack has room for four more values.
+pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), Raised> {
+    // SAFETY: by the caller's promise.
+    unsafe {
+        traceback::protected_call(l, arg_count).map_err(|traceback| {
+            let top = lua::lua_gettop(l);
+            let raised = Raised { traceback, ..raised(l) };
+            lua::lua_settop(l, top);
+            raised
+        })
+    }
+}
+
 /// The error on top of the stack.
 unsafe fn raised(l: *mut lua_State) -> Raised {
     // SAFETY: as in `call`.
@@ -129,16 +163,20 @@ unsafe fn raised(l: *mut lua_State) -> Raised {
 fn read_description(bytes: &[u8]) -> Result<Raised> {
     let mut reader = Reader::new(bytes);
     reader.array_len()?;
-    let code = match reader.value()? {
-        model::Value::Integer(number) => u32::try_from(number).ok().and_then(Code::from_number),
-        model::Value::Text(name) => Code::ALL.iter().copied().find(|code| code.name() == name),
-        _ => None,
+    let (kind, message) = (reader.value()?, reader.str_lossy()?);
+    let with_code = |code: Option<Code>| Error::from_text(code.unwrap_or(Code::Procedure), &message);
+    let error = match kind {
+        model::Value::Integer(number) => {
+            let number = u32::try_from(number).unwrap_or(0);
+            Error::of_application(number, &message).unwrap_or_else(|| with_code(Code::from_number(number)))
+        }
+        model::Value::Text(name) => with_code(Code::ALL.iter().copied().find(|code| code.name() == name)),
+        _ => with_code(None),
     };
-    let error = Error::from_text(code.unwrap_or(Code::Procedure), &reader.str_lossy()?);
-    Ok(Raised { error, retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()? })
+    Ok(Raised { retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()?, ..error.into() })
 }
 
-/// What all Lua of this process takes, garbage included.
+/// What all Lua of this process takes, garbage included. A signal handler may ask.
 pub fn memory_bytes() -> usize {
     const COUNT_KIB: c_int = 3;
     unsafe extern "C" {

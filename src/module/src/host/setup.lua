@@ -27,6 +27,7 @@ ffi.cdef [[
 ]]
 local SQL_LIMIT_SQL_LENGTH = 1
 local CHECKPOINT_PAUSE_S = 1
+local SLICE_UNLIMITED_S = 100 * 365 * 86400
 --- The log may always grow this much between two snapshots.
 local LOG_BYTES_MIN = 32 * 2 ^ 20
 
@@ -186,6 +187,11 @@ end
 local function ask_newer_versions(options)
     -- C functions answer with their results, not with an array of them. On 2.6 `reply.rs` sees to that.
     pcall(function() require('compat').c_func_iproto_multireturn = 'new' end)
+    -- Tarantool 3 fails box operations after 1 s without a yield. The module bounds its own transactions, which must
+    -- not fail on a slow machine, and `lua_busy_max_ms` bounds programs.
+    if fiber.set_max_slice ~= nil then
+        fiber.set_max_slice(SLICE_UNLIMITED_S)
+    end
     if box.ctl.make_bootstrap_leader ~= nil then
         options.bootstrap_strategy = 'legacy'
     end

@@ -6,16 +6,17 @@
 //! watchdog   one program has had all ticks of `lua_busy_max_ms` in one turn: it is condemned
 //! signal     the handler sets a hook on every step of Lua
 //! hook       raises in the condemned fiber until its program is over, whatever that does about errors
-//! watchdog   it still runs after seconds, so it hangs in C: the process ends, if it is a role's
+//! watchdog   it still runs after seconds, so it hangs in C: the process ends
 //! ```
 //!
-//! Hooks do not fire in compiled code, so programs are loaded with the JIT off.
+//! Hooks do not fire in compiled code, so programs are loaded with the JIT off. The hook spares the module's own Lua, which
+//! a condemned fiber may be in the middle of.
 
-use super::script::Raised;
-use super::{Deadline, Event, fiber, guard, inbox, processor, turn};
+use super::script::{self, Raised};
+use super::{Deadline, Event, fiber, guard, inbox, lua_memory, processor, setup, traceback, turn};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::{c_int, c_void};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,18 +27,23 @@ use tlua::ffi::{self as lua, lua_State};
 
 /// Ticks of the watchdog in `lua_busy_max_ms`.
 const TICKS: u64 = 8;
-/// How long a condemned program of a role may go on before the process ends.
+/// How long a condemned program may go on before the process ends.
 const HANG_MS: u64 = 5_000;
 const HANG_STATUS: c_int = 70;
 const MASK_COUNT: c_int = 8;
+/// How much of its fiber's 512 KiB of stack a program may use in recursions through C.
+const STACK_BYTES_MAX: usize = 384 << 10;
+/// How much memory a program may add without yielding once Lua is far above its limit, where the process is in danger.
+const GROWTH_BYTES_MAX: usize = 256 << 20;
 
 type Hook = unsafe extern "C-unwind" fn(*mut lua_State, *mut c_void);
 
 unsafe extern "C" {
     fn lua_sethook(l: *mut lua_State, hook: Option<Hook>, mask: c_int, count: c_int) -> c_int;
+    fn lua_resume(l: *mut lua_State, arg_count: c_int) -> c_int;
 }
 
-/// Programs that end together, such as all of one version of a role.
+/// Programs that end together, such as all of one version of a role or procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(pub u64);
 
@@ -45,6 +51,7 @@ pub struct Group(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Busy,
+    Memory,
     Ended,
 }
 
@@ -53,6 +60,10 @@ struct Run {
     verdict: Option<Verdict>,
     /// A turn of the loop, and the ticks at which the program ran in it.
     ticks: (u64, u64),
+    /// Lua's memory at the first of those ticks.
+    memory_bytes: usize,
+    /// An address on the fiber's stack from before the program began.
+    stack_start: usize,
 }
 
 /// By fiber.
@@ -62,12 +73,15 @@ static TURNS: AtomicU64 = AtomicU64::new(0);
 static IS_OVERDUE: AtomicBool = AtomicBool::new(false);
 /// The fiber that the last signal met; 0 once the watchdog has taken note.
 static SIGNALLED: AtomicUsize = AtomicUsize::new(0);
+/// Lua's memory at the last signal.
+static MEMORY_BYTES: AtomicUsize = AtomicUsize::new(0);
 static BUSY_MAX_MS: AtomicU64 = AtomicU64::new(200);
 
 thread_local! {
     static IS_STARTED: Cell<bool> = const { Cell::new(false) };
     static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
-    static OPEN: RefCell<BTreeSet<Group>> = const { RefCell::new(BTreeSet::new()) };
+    /// The open groups, each with its root.
+    static OPEN: RefCell<BTreeMap<Group, Group>> = const { RefCell::new(BTreeMap::new()) };
     /// Fibers that must not wait, and have not.
     static STRICT: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
     static RESTS_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
@@ -83,10 +97,24 @@ pub fn set_busy_max_ms(busy_max_ms: u64) {
 
 impl Group {
     pub fn open() -> Group {
+        Self::open_below(None)
+    }
+
+    /// A group for some programs of the same sandbox, which is closed by itself.
+    pub fn open_part(self) -> Group {
+        Self::open_below(Some(self))
+    }
+
+    fn open_below(root: Option<Group>) -> Group {
         let group = Group(GROUP_LAST.get() + 1);
         GROUP_LAST.set(group.0);
-        OPEN.with_borrow_mut(|open| open.insert(group));
+        OPEN.with_borrow_mut(|open| open.insert(group, root.unwrap_or(group)));
         group
+    }
+
+    /// The group whose number is the key of this one's sandbox.
+    pub fn root(self) -> Group {
+        OPEN.with_borrow(|open| open.get(&self).copied()).unwrap_or(self)
     }
 
     /// The group of the running fiber's program.
@@ -95,13 +123,19 @@ impl Group {
     }
 
     pub fn is_open(self) -> bool {
-        OPEN.with_borrow(|open| open.contains(&self))
+        OPEN.with_borrow(|open| open.contains_key(&self))
     }
 
     /// None of its programs makes another step.
     pub fn close(self) {
         OPEN.with_borrow_mut(|open| open.remove(&self));
         end_where(|_, run| run.group == Some(self));
+    }
+
+    /// The same for programs that hold too much memory, as their errors will say.
+    pub fn close_for_memory(self) {
+        runs().values_mut().filter(|run| run.group == Some(self)).for_each(|run| run.condemn(Verdict::Memory));
+        self.close();
     }
 }
 
@@ -120,6 +154,10 @@ impl Verdict {
         match self {
             Verdict::Busy => Error::new(Code::LimitExceeded, busy)
                 .with_hint("let others run with fiber.yield() now and then, or raise the setting lua_busy_max_ms"),
+            Verdict::Memory => {
+                Error::new(Code::LimitExceeded, "it was interrupted, as it took too much of Lua's memory")
+                    .with_hint("keep less in Lua at a time, or raise the setting lua_memory_max_mb")
+            }
             Verdict::Ended => Error::new(Code::Cancelled, "it was interrupted, as its version of the role has ended"),
         }
     }
@@ -134,9 +172,10 @@ fn end_where(is_meant: impl Fn(usize, &Run) -> bool) {
     arm();
 }
 
-/// Runs a program on this fiber, which is cancelled if its group is closed. Procedures have no group.
+/// Runs a program on this fiber, which is cancelled if its group is closed.
 ///
-/// Errors: the program's; `LimitExceeded` when it kept all others waiting; `Cancelled` when its group was closed.
+/// Errors: the program's, with its traceback; `LimitExceeded` when it kept all others waiting or took too much memory;
+/// `Cancelled` when its group was closed.
 pub fn run<T>(group: Option<Group>, program: impl FnOnce() -> Result<T, Raised>) -> Result<T, Raised> {
     start()?;
     if group.is_some_and(|group| !group.is_open()) {
@@ -144,13 +183,26 @@ pub fn run<T>(group: Option<Group>, program: impl FnOnce() -> Result<T, Raised>)
     }
     let fiber = fiber::id();
     if runs().contains_key(&fiber) {
-        return program();
+        return program().map_err(Raised::with_traceback);
     }
-    runs().insert(fiber, Run { group, verdict: None, ticks: (0, 0) });
+    runs().insert(fiber, Run { group, verdict: None, ticks: (0, 0), memory_bytes: 0, stack_start: stack_position() });
     let result = guard::contain(|| Ok(program())).unwrap_or_else(|panic| Err(panic.into()));
-    let Some(verdict) = runs().remove(&fiber).and_then(|run| run.verdict) else { return result };
+    let Some(verdict) = runs().remove(&fiber).and_then(|run| run.verdict) else {
+        return result.map_err(Raised::with_traceback);
+    };
     CONDEMNED.fetch_sub(1, Relaxed);
-    result.map_err(|_| verdict.error().into())
+    result.map_err(|Raised { traceback, .. }| Raised { traceback, ..verdict.error().into() }.with_traceback())
+}
+
+#[inline(never)]
+fn stack_position() -> usize {
+    let local = 0u8;
+    std::hint::black_box(&raw const local) as usize
+}
+
+/// Whether the program on this fiber, if there is one, may go deeper.
+pub(super) fn has_stack_left() -> bool {
+    runs().get(&fiber::id()).is_none_or(|run| run.stack_start.saturating_sub(stack_position()) < STACK_BYTES_MAX)
 }
 
 /// Runs a program on a fiber of its own, and ends it when the deadline passes first.
@@ -200,6 +252,28 @@ pub fn rest() {
             None => return,
         }
     }
+}
+
+/// Has a program rest when it wakes from a wait, as it does before it begins. Without that, all that wake in one turn
+/// would run before the instance does anything else.
+pub(super) fn give_way() {
+    let is_needed = IS_OVERDUE.load(Relaxed)
+        || RESTS_UNTIL.get().is_some_and(|until| !until.has_passed())
+        || lua_memory::must_pause();
+    if is_needed && Group::current().is_some() {
+        lua_memory::pause();
+        rest();
+    }
+}
+
+/// Runs work for Lua, and gives way if it has waited. Work that has not must not begin to.
+pub(super) fn giving_way_after_waits<T>(work: impl FnOnce() -> T) -> T {
+    let turn = TURNS.load(Relaxed);
+    let result = work();
+    if TURNS.load(Relaxed) != turn {
+        give_way();
+    }
+    result
 }
 
 fn start() -> Result<()> {
@@ -253,15 +327,21 @@ fn watch(tx: libc::pthread_t) {
         if let Some(run) = runs.get_mut(&signalled) {
             IS_OVERDUE.store(true, Relaxed);
             run.ticks = (turn, if run.ticks.0 == turn { run.ticks.1 + 1 } else { 1 });
+            let memory_bytes = MEMORY_BYTES.load(Relaxed);
+            if run.ticks.1 == 1 {
+                run.memory_bytes = memory_bytes;
+            } else if memory_bytes / 3 * 2 > lua_memory::limit() && memory_bytes > run.memory_bytes + GROWTH_BYTES_MAX {
+                run.condemn(Verdict::Memory);
+            }
             if run.ticks.1 * tick_ms >= busy_max_ms {
                 run.condemn(Verdict::Busy);
             }
             if run.ticks.1 * tick_ms >= busy_max_ms + HANG_MS && run.group.is_some() {
-                super::logger::say_last("code of a role hangs where it can not be interrupted; this process ends");
+                super::logger::say_last("a role or procedure hangs where it can not be interrupted; this process ends");
                 // SAFETY: ends the process without running anything of it: its main thread would not answer.
                 unsafe { libc::_exit(HANG_STATUS) };
             }
-            // Many that wake in one turn would each take their time: a role that does so loses all that it runs.
+            // Many that wake in one turn would each take their time: a group that does so loses all that it runs.
             if let (Some(group), own) = (run.group, run.ticks.1) {
                 let share = *shares.entry(group).and_modify(|share| *share += 1).or_insert(1);
                 if share * tick_ms >= busy_max_ms / 2 * 3 && share.saturating_sub(own) * tick_ms >= busy_max_ms / 2 {
@@ -270,12 +350,13 @@ fn watch(tx: libc::pthread_t) {
             }
         }
         // SAFETY: the tx thread lives as long as the process.
-        unsafe { libc::pthread_kill(tx, processor::SIGNAL) };
+        unsafe { processor::signal_supervisor(tx) };
     }
 }
 
 /// Within the handler of the watchdog's signal, on the tx thread.
 pub(super) fn on_signal() {
+    MEMORY_BYTES.store(script::memory_bytes(), Relaxed);
     SIGNALLED.store(fiber::id(), Relaxed);
     arm();
 }
@@ -291,11 +372,28 @@ unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
     let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.verdict.is_some());
     // SAFETY: a hook may raise and may remove itself; nothing with a destructor is alive.
     unsafe {
-        if is_condemned {
+        if is_condemned && !traceback::is_within(l, &setup::UNINTERRUPTED) {
+            leave_hook(l);
             lua::lua_pushstring(l, c"interrupted".as_ptr());
             lua::lua_error(l);
         } else if CONDEMNED.load(Relaxed) == 0 {
             lua_sethook(l, None, 0, 0);
         }
+    }
+}
+
+/// Clears LuaJIT's flag that a hook is running. The flag is one for all fibers and keeps hooks from firing, and it would stay
+/// set during the handler of an `xpcall`, which may loop or wait. No function clears it, but a coroutine that fails does.
+unsafe fn leave_hook(l: *mut lua_State) {
+    unsafe extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
+        0
+    }
+    // SAFETY: a hook has room for 20 values. The coroutine fails because nil is no function. The last call makes `l` the
+    // thread that LuaJIT takes for the running one again.
+    unsafe {
+        let coroutine = lua::lua_newthread(l);
+        lua::lua_pushnil(coroutine);
+        lua_resume(coroutine, 0);
+        lua::lua_cpcall(l, nothing, std::ptr::null_mut());
     }
 }

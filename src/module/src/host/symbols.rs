@@ -20,6 +20,7 @@ pub struct Symbols {
     ev_default_loop_ptr: *const *mut c_void,
     ev_prepare_start: unsafe extern "C" fn(*mut c_void, *mut c_void),
     box_is_ro: unsafe extern "C" fn() -> bool,
+    of_stored_functions: Option<[usize; 3]>,
 }
 
 // SAFETY: addresses that never change; what is there is only touched on the tx thread.
@@ -45,6 +46,9 @@ pub fn find() -> Result<()> {
                 .with_hint("take the tarantool of the official packages: one whose symbols were not stripped"))
         }
     };
+    let of_stored_functions = || {
+        Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?, address(c"port_msgpack_dump_lua").ok()?])
+    };
     // SAFETY: the names are of functions and variables of these types, in every version that has them.
     let symbols = unsafe {
         Symbols {
@@ -56,6 +60,7 @@ pub fn find() -> Result<()> {
             ev_default_loop_ptr: address(c"ev_default_loop_ptr")? as *const _,
             ev_prepare_start: function(address(c"ev_prepare_start")?),
             box_is_ro: function(address(c"box_is_ro")?),
+            of_stored_functions: of_stored_functions(),
         }
     };
     let _ = SYMBOLS.set(symbols);
@@ -64,7 +69,7 @@ pub fn find() -> Result<()> {
 
 /// # Safety
 /// `F` is the type of a pointer to the function at this address.
-unsafe fn function<F: Copy>(address: usize) -> F {
+pub unsafe fn function<F: Copy>(address: usize) -> F {
     // SAFETY: by the caller's promise; such a pointer is as large as an address.
     unsafe { std::mem::transmute_copy(&address) }
 }
@@ -146,6 +151,11 @@ pub unsafe fn relay_vclock(relay: *const c_void) -> *const c_void {
 pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
     // SAFETY: by the caller's promise.
     unsafe { (symbols().ev_prepare_start)(*symbols().ev_default_loop_ptr, watcher) }
+}
+
+/// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
+pub fn of_stored_functions() -> Option<[usize; 3]> {
+    symbols().of_stored_functions
 }
 
 /// Whether this instance refuses writes.

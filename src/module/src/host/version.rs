@@ -11,9 +11,17 @@ unsafe extern "C" {
 
 /// Whether `box_cfg::ask_for_own_rows` has an effect.
 pub fn can_ask_for_own_rows() -> bool {
+    running().is_some_and(|release| release < KEEPS_NO_LOOKOUT)
+}
+
+/// Whether Lua has a type for binary data.
+pub fn has_varbinary_in_lua() -> bool {
+    running().is_none_or(|(major, _)| major >= 3)
+}
+
+fn running() -> Option<(u32, u32)> {
     // SAFETY: returns a constant text that ends in 0.
-    let text = unsafe { CStr::from_ptr(tarantool_version()) };
-    release(&text.to_string_lossy()).is_some_and(|release| release < KEEPS_NO_LOOKOUT)
+    release(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
 }
 
 /// The first two numbers of a version such as `2.6.0-0-g47aa4e01e`.

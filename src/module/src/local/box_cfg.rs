@@ -87,6 +87,7 @@ pub fn listen(config: &Config) -> Result<()> {
         let hint = "set TMPDIR to a folder that has room and is not mounted noexec";
         error.about("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
     })?;
+    crate::host::stored_functions::install();
     let mut listen = Options::default();
     listen.text("listen", &config.listen.to_string());
     call("configure", &listen.finish())

@@ -1,12 +1,12 @@
-//! Fibers for procedures in Lua. Each has its own: what a body waits for may need the fibers that worker threads share.
+//! The calls of Lua procedures that wait on this instance. One for a worker thread waits on a fiber of its own: its body may
+//! need the fibers that worker threads share.
 
 use crate::bridge::{self, threads};
-use crate::host::fiber::{self, Event, FiberHandle};
-use crate::host::{Deadline, guard, inbox};
+use crate::host::fiber::{self, FiberHandle};
+use crate::host::{guard, inbox};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
@@ -83,20 +83,10 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
     result
 }
 
-/// Runs a body for the running fiber, and cancels it when the deadline passes first.
+/// Runs a body for the running fiber.
 ///
-/// Errors: the body's; `LimitExceeded`; `Unknown` when it did not end in time.
-pub fn run_until<T: 'static>(deadline: Deadline, body: impl FnOnce() -> Result<T> + 'static) -> Result<T> {
-    let (over, slot) = (Rc::new(Event::new()?), Rc::new(RefCell::new(None)));
-    let (tells, result) = (Rc::clone(&over), Rc::clone(&slot));
-    let handle = start(move || {
-        let ended = guard::contain(body);
-        result.replace(Some(ended));
-        tells.notify_all();
-    })?;
-    over.wait_until(deadline, "the procedure", || slot.take()).unwrap_or_else(|error| {
-        handle.cancel();
-        Err(Error::new(Code::Unknown, format!("{}, and it had begun", error.message))
-            .with_hint("read what became of it before trying again"))
-    })
+/// Errors: the body's; `LimitExceeded`.
+pub fn run_here<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
+    let _place = Place::take()?;
+    body()
 }

@@ -6,6 +6,7 @@ use crate::access::{self, Asker};
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit::{self, Client};
+use crate::host::context::{self, Context};
 use crate::host::random;
 use crate::node::schema_change;
 use crate::node::sequences;
@@ -42,6 +43,8 @@ pub struct ModuleCluster {
     /// What the statement needs, and the schema that it was judged by.
     admitted: Mutex<Option<(Vec<Need>, Arc<schema::CatalogSchema>)>>,
     has_read: HasRead,
+    /// The caller of the role's function that sent the statement: its tasks belong to that user.
+    caller: Option<RoleId>,
     /// The fragment of another instance's query that this is for.
     fragment: Option<QueryKey>,
     once: Option<Once>,
@@ -73,7 +76,7 @@ impl HasRead {
 
 impl ModuleCluster {
     pub fn for_asker(asker: Option<Asker>) -> Self {
-        Self { asker, client: audit::client(), ..Self::default() }
+        Self { asker, client: audit::client(), caller: context::caller(), ..Self::default() }
     }
 
     pub fn for_fragment(key: QueryKey) -> Self {
@@ -279,8 +282,9 @@ impl Cluster for ModuleCluster {
         tasks: Vec<Vec<u8>>,
         until: Instant,
     ) -> Result<(Vec<u8>, Vec<String>)> {
-        let by = self.role();
-        bridge::on_tx_fiber(move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until))).await
+        let (by, context) = (self.role(), Context::of_caller(self.caller));
+        let submit = move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until));
+        bridge::on_tx_fiber(move || context.enter(submit)).await
     }
 
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {

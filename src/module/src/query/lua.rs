@@ -3,14 +3,13 @@
 use super::scripts::{at_definitions, routine_of};
 use super::{bodies, schema};
 use crate::access;
-use crate::host::{Call, Deadline, audit, session};
+use crate::host::{Call, Deadline};
 use crate::router::{self, execute::Remote};
-use crate::storage::{self, procedure::begun, programs};
+use crate::storage::{self, programs};
 use model::access::ADMIN;
 use model::msgpack::{self, Reader};
 use model::routine::{Language, Routine};
 use model::{BucketId, Code, Error, Need, Result, Rights, RoleId, TableId, Target, Value};
-use std::sync::Arc;
 
 pub const DOOR: &str = "picodata.peer.lua";
 
@@ -20,7 +19,7 @@ pub const DOOR: &str = "picodata.peer.lua";
 pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let place = place(routine, given)?;
     let mut args = Vec::with_capacity(128);
-    msgpack::write_array_len(&mut args, 5);
+    msgpack::write_array_len(&mut args, 6);
     msgpack::write_uint(&mut args, definitions);
     msgpack::write_str(&mut args, &routine.name);
     msgpack::write_uint(&mut args, role.into());
@@ -30,6 +29,7 @@ pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, d
     }
     msgpack::write_array_len(&mut args, given.len());
     given.iter().for_each(|value| value.write_shown(&mut args));
+    msgpack::write_uint(&mut args, (deadline.left_s() * 1e3) as u64);
     let result = match place {
         Some(place) => {
             let function = Remote { door: DOOR, here: answer, is_write: true };
@@ -65,17 +65,12 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
     let values = (0..count).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
     let given = sql::front::routine::lua::given(routine, values)?;
-    let (routine, definitions, client) = (routine.arc(), state.schema.version, audit::client());
-    let body = {
-        let routine = Arc::clone(&routine);
-        move || audit::for_client(client, || run(&routine, definitions, &given, role, deadline))
-    };
-    let returned = match bodies::run_until(deadline, body) {
+    let returned = match bodies::run_here(|| run(routine, state.schema.version, &given, role, deadline)) {
         Err(error) if error.code == Code::SchemaChanged => return Ok(None),
         returned => returned?,
     };
     let mut out = Vec::with_capacity(returned.len() + 64);
-    sql::front::routine::lua::answer(&routine, &returned)?.write(&mut out);
+    sql::front::routine::lua::answer(routine, &returned)?.write(&mut out);
     Ok(Some(out))
 }
 
@@ -104,7 +99,7 @@ fn place(routine: &Routine, given: &[Value]) -> Result<Option<(TableId, BucketId
     Ok(Some((table.id, route.writer().bucket_of_stored_values(&stored)?)))
 }
 
-/// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments)`
+/// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments[, milliseconds])`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let reply = answer(&args)?;
@@ -119,7 +114,9 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role's number is too large"))?;
     let bucket = if reader.take_nil() { None } else { BucketId::try_from(reader.uint()?).ok() };
     let arguments = reader.raw()?;
-    let run = || session::acting_as(role, || programs::run(&routine, arguments)).map_err(|raised| begun(raised.error));
+    // Older builds send no timeout.
+    let deadline = if reader.is_empty() { Deadline::NEVER } else { Deadline::after_ms(reader.uint()?) };
+    let run = || programs::run_apart(&routine, arguments, role, deadline);
     match bucket {
         Some(bucket) => storage::get()?.run_function((bucket, schema.state.placement.switched), true, run),
         None => run(),

@@ -1,9 +1,9 @@
 //! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have followed.
 
-use super::loaded::Loaded;
+use super::loaded::{KIND, Loaded};
 use super::package::Package;
 use super::status;
-use crate::host::{Call, Deadline, clock};
+use crate::host::{Call, Deadline, clock, sandbox};
 use crate::node::{self, Node, propose};
 use crate::query;
 use crate::router;
@@ -52,7 +52,7 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let is_there =
         current.is_some_and(|now| now.archive == archive && now.manifest.version == release.manifest.version);
     if !is_there || earlier != Some(&release.manifest.config) {
-        release.manifest = inspect(&release, &package)?;
+        release.manifest = inspect(&release, &package, Loaded::check_hooks)?;
         if !release.manifest.tasks.is_empty() || !release.manifest.schedules.is_empty() {
             router::get()?.make_task_table(deadline)?;
         }
@@ -65,14 +65,18 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     call.reply(&status::of(&node.state(), &name)?)
 }
 
-/// Loads a version for a moment, to learn what it offers and to have it validate its configuration.
-fn inspect(release: &Release, package: &Package) -> Result<Manifest> {
-    let (loaded, offers) = Loaded::load(Arc::new(release.clone()), package).map_err(|error| match error.code {
+/// Loads a version for a moment, to learn what it offers, to `check` it, and to have it validate its configuration.
+fn inspect(release: &Release, package: &Package, check: fn(&Loaded) -> Result<()>) -> Result<Manifest> {
+    let inspected = Loaded::load(Arc::new(release.clone()), package).map(|(loaded, offers)| {
+        let validated = check(&loaded).and_then(|()| validate(&loaded, &release.manifest.config));
+        loaded.unload();
+        (validated, offers)
+    });
+    sandbox::release_ports(KIND, &release.manifest.name);
+    let (validated, offers) = inspected.map_err(|error| match error.code {
         Code::Syntax | Code::Config => error,
         _ => Error { code: Code::RoleFailed, ..error.about("init.lua") },
     })?;
-    let validated = validate(&loaded, &release.manifest.config);
-    loaded.unload();
     let manifest = validated.and_then(|()| release.manifest.clone().offering(&offers))?;
     let mut scheduled = manifest.schedules.values().map(|schedule| &schedule.submission.task);
     match scheduled.find(|task| task.starts_with(&format!("{}.", manifest.name)) && !manifest.tasks.contains_key(*task))
@@ -129,7 +133,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let before = std::mem::replace(&mut release.manifest.config, config.clone());
     match super::agent(name).and_then(|agent| agent.serving()) {
         Some(loaded) => validate(&loaded, &config)?,
-        None => _ = inspect(&release, &Package::stored(&state.programs, release.archive)?)?,
+        None => _ = inspect(&release, &Package::stored(&state.programs, release.archive)?, |_| Ok(()))?,
     }
     let configure = |from: &Config, to: &Config| {
         let change = RoleChange::Configure { before: from.clone(), config: to.clone() };

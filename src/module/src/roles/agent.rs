@@ -3,10 +3,10 @@
 //! At most two versions are loaded: the one that serves, and either one on trial, in this instance's turn of a roll-out, or
 //! one that retires, until its calls have ended.
 
-use super::loaded::{Loaded, trouble};
+use super::loaded::{KIND, Loaded, trouble};
 use super::package::Package;
 use super::seat::{self, Lease};
-use crate::host::{Deadline, Due, fiber};
+use crate::host::{Deadline, Due, fiber, sandbox};
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::router;
 use catalog::programs::{ProgramChange, Release, Role, RoleChange, Rollout, Trouble};
@@ -140,6 +140,8 @@ impl Agent {
                 seat::keep(self);
                 self.follow(&state, role);
             }
+            // Only now: a version that was stopped has left its ports to the one that was started in its place.
+            sandbox::release_ports(KIND, &self.name);
             super::notify();
             if !self.node.state().programs.roles.contains_key(&self.name) && self.loaded().next().is_none() {
                 return;
@@ -292,7 +294,7 @@ impl Agent {
     fn retire(&self, at_once: bool) {
         let retiring = self.retiring.borrow().clone();
         match retiring {
-            Some((old, until)) if at_once || old.calls.get() == 0 || until.has_passed() => {
+            Some((old, until)) if at_once || old.is_drained() || until.has_passed() => {
                 old.unload();
                 self.retiring.take();
             }

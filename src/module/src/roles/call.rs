@@ -4,19 +4,21 @@ use super::Loaded;
 use crate::access;
 use crate::crud;
 use crate::host::side_by_side::{self, Task};
-use crate::host::{Call, Deadline, random};
+use crate::host::{Call, Deadline, context, random, stored_functions};
 use crate::node::{self, Node};
 use crate::query;
 use crate::router::{self, execute::Remote, peer};
 use crate::storage::{self, procedure::begun};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
 use ::crud::retry::Failure;
+use catalog::op::FORMAT_7;
 use catalog::programs::Role;
 use catalog::{Instance, State};
+use model::access::ADMIN;
 use model::error::missing;
 use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{EMPTY_ARRAY, Options, items};
-use model::{BucketId, Code, Error, InstanceName, Need, Result, Rights, Target};
+use model::{BucketId, Code, Error, InstanceName, Need, Result, Rights, RoleId, Target, nested};
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use wire::message::{decode, encode};
@@ -41,20 +43,29 @@ enum Site {
     },
 }
 
-fn request(name: &str, args: &[u8], site: Site, deadline: Deadline) -> Result<Vec<u8>> {
-    encode(&(name, serde_bytes::Bytes::new(args), site, (deadline.left_s() * 1e3) as u64))
+/// The arguments of `serve_peer`: name, arguments, site, milliseconds, and the caller.
+#[derive(Deserialize)]
+struct Request<'a>(&'a str, &'a serde_bytes::Bytes, Site, u64, #[serde(default)] Option<RoleId>);
+
+fn request(name: &str, args: &[u8], site: Site, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let (args, timeout_ms) = (serde_bytes::Bytes::new(args), (deadline.left_s() * 1e3) as u64);
+    // Older builds refuse a fifth argument.
+    match node::get()?.state().format >= FORMAT_7 {
+        true => encode(&(name, args, site, timeout_ms, caller)),
+        false => encode(&(name, args, site, timeout_ms)),
+    }
 }
 
-/// `picodata.peer.role_call(name, arguments, site, milliseconds)`
+/// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller])`
 pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
     call.reply(&answer(&call.copy())?)
 }
 
 fn answer(request: &[u8]) -> Result<Vec<u8>> {
-    let (name, args, site, timeout_ms): (&str, &serde_bytes::Bytes, Site, u64) = decode(request)?;
+    let Request(name, args, site, timeout_ms, caller) = decode(request)?;
     let deadline = Deadline::after_ms(timeout_ms);
     let loaded = await_function(name, site == Site::Holder)?;
-    let run = || loaded.call(name, args, deadline);
+    let run = || loaded.call(name, args, caller, deadline);
     match site {
         Site::Master { bucket, is_write: false, switched } => {
             storage::get()?.run_function((bucket, switched), false, run)
@@ -84,18 +95,21 @@ fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
     loaded.check_room().map(|()| loaded)
 }
 
-/// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`.
-fn admit(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<()> {
+/// Returns the caller. A function that calls another passes its own caller on.
+///
+/// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
+fn admit(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
     items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} are an array")))?;
+    nested::check_depth(args)?;
     let judge = || {
         let (asker, state) = (access::asker()?, node.state());
         let has = |role: &Role| role.live().any(|release| release.manifest.functions.contains(name));
         if !state.programs.role_of(name).is_some_and(|role| has(role)) {
             return Err(missing(Code::NoSuchFunction, "function", name, state.programs.functions().into_iter()));
         }
-        asker.map_or(Ok(()), |by| {
-            by.judge(&state, &[Need { on: Target::Routine(name.into()), rights: Rights::EXECUTE }])
-        })
+        let Some(by) = asker else { return Ok(context::caller().unwrap_or(ADMIN)) };
+        by.judge(&state, &[Need { on: Target::Routine(name.into()), rights: Rights::EXECUTE }])
+            .map(|()| by.identity.role)
     };
     judge().or_else(|error| node.catch_up(deadline).map_or(Err(error), |()| judge()))
 }
@@ -109,16 +123,16 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
     }
     let bytes = call.copy();
     let at = crud::call::at_key(Args::new(call.name(), &bytes)?)?;
-    match admit(node, at.function, at.arguments, at.deadline) {
+    let caller = match admit(node, at.function, at.arguments, at.deadline) {
         // A global function may begin with the name of a role.
         Err(unknown) if unknown.code == Code::NoSuchFunction => {
             return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
         }
         admitted => admitted?,
-    }
+    };
     let request = |key: &[u8], switched| {
         let site = Site::Master { bucket: ::crud::row::bucket_of_stored(key)?, is_write: at.is_write, switched };
-        request(at.function, at.arguments, site, at.deadline)
+        request(at.function, at.arguments, site, caller, at.deadline)
     };
     let function = Remote { door: DOOR, here: answer, is_write: at.is_write };
     call.reply(&router::get()?.run_at_key((at.table, &at.stored_key), &function, request, at.deadline)?)
@@ -133,13 +147,15 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     given.end()?;
     let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_DEFAULT_MS);
     let deadline = Deadline::after_ms(timeout_ms);
-    admit(node, name, args, deadline)?;
-    let request = |site| request(name, args, site, deadline);
-    call.reply(&match options.name("on")?.unwrap_or("any") {
+    let caller = admit(node, name, args, deadline)?;
+    let request = |site| request(name, args, site, caller, deadline);
+    let result = match options.name("on")?.unwrap_or("any") {
         "any" => send(node, || any_holder(node, name), &request(Site::Holder)?, deadline)?,
         "all" => on_all(node, name, request(Site::Holder)?.into(), deadline)?,
         instance => send(node, || Ok(instance.into()), &request(Site::Named)?, deadline)?,
-    })
+    };
+    stored_functions::note_result(name, &result);
+    call.reply(&result)
 }
 
 /// Sends a call until it has begun somewhere, and never twice.

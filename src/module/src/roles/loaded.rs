@@ -1,28 +1,28 @@
 //! One version of a role in this process: its Lua, its life cycle, and the calls into it.
 
 use super::package::Package;
-use crate::host::lua::{answer_bytes, around_function, bytes_arg, uint_arg};
+use crate::host::context::Context;
 use crate::host::script::{Arg, COMMON, Raised, Script};
 use crate::host::supervisor::{self, Group};
-use crate::host::{Deadline, audit, fiber};
-use crate::storage::programs::named;
+use crate::host::{Deadline, audit, fiber, sandbox};
+use crate::storage::programs::{for_clients, named};
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, Release, Trouble};
 use model::msgpack::Reader;
 use model::options::entries;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, RoleId, nested};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::ffi::{CStr, c_int};
+use std::ffi::CStr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tasks::{Task, shown};
-use tlua::ffi::{self as lua, lua_State};
 
-static SANDBOX: Script = Script { name: c"=picodata.sandbox", source: include_str!("sandbox.lua"), uses: &[&COMMON] };
-pub(super) static LUA: Script =
-    Script { name: c"=picodata.runtime", source: include_str!("runtime.lua"), uses: &[&COMMON, &SANDBOX] };
+static LUA: Script =
+    Script { name: c"=picodata.runtime", source: include_str!("runtime.lua"), uses: &[&COMMON, &sandbox::LUA] };
 
+/// The kind of its sandboxes.
+pub(super) const KIND: &str = "role";
 /// Calls of one version that run or wait on one instance.
 const CALLS_MAX: usize = 2_000;
 const CHECK_MS: u64 = 1_000;
@@ -35,7 +35,7 @@ thread_local! {
 pub struct Loaded {
     pub release: Arc<Release>,
     /// Of its calls, and the fibers that they start. Lua knows the version by its number.
-    group: Group,
+    pub(super) group: Group,
     /// Of the fibers that `start` has started, from its beginning until `stop`.
     life: Cell<Option<Group>>,
     is_started: Cell<bool>,
@@ -46,7 +46,19 @@ pub struct Loaded {
     crash: RefCell<Option<String>>,
     pub(super) next_check: Cell<Deadline>,
     pub(super) calls: Cell<usize>,
+    /// Those that its servers took before it began to retire.
+    connections: Cell<usize>,
     pub(super) is_retiring: Cell<bool>,
+}
+
+/// A connection that a retiring version waits for, until this is dropped.
+pub(super) struct Connection<'a>(&'a Loaded);
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        self.0.connections.set(self.0.connections.get() - 1);
+        self.0.tell_if_drained();
+    }
 }
 
 pub(super) fn trouble(step: &str, error: &Error) -> Trouble {
@@ -71,11 +83,13 @@ impl Loaded {
             crash: RefCell::default(),
             next_check: Cell::new(Deadline::NEVER),
             calls: Cell::new(0),
+            connections: Cell::new(0),
             is_retiring: Cell::new(false),
         });
         LOADED.with_borrow_mut(|all| all.insert(loaded.group, Rc::downgrade(&loaded)));
-        let (name, deadline) = (&loaded.manifest().name, Deadline::after_ms(loaded.manifest().timeout_ms));
-        match loaded.unpack(package).and_then(|()| loaded.run(loaded.group, c"load", name, Vec::new(), deadline)) {
+        let (name, deadline) = (&loaded.manifest().name, || Deadline::after_ms(loaded.manifest().timeout_ms));
+        let load = |()| loaded.run((loaded.group, Context::default()), c"load", name, Vec::new(), deadline());
+        match loaded.unpack(package).and_then(load) {
             Ok(offers) => Ok((loaded, offers)),
             Err(raised) => {
                 loaded.unload();
@@ -84,22 +98,33 @@ impl Loaded {
         }
     }
 
-    /// Hands the files to Lua one by one, and the configuration. That is not on the role's time.
+    /// The version that has the sandbox with this key.
+    pub(super) fn find(key: Group) -> Option<Rc<Loaded>> {
+        LOADED.with_borrow(|all| all.get(&key)?.upgrade())
+    }
+
+    /// Creates the sandbox, and compiles the files in it. That is not on the role's time.
     fn unpack(&self, package: &Package) -> Result<(), Raised> {
+        sandbox::open(self.group, KIND, &self.manifest().name)?;
         for (path, content) in entries(&package.0)? {
             fiber::sleep_zero();
-            LUA.call(c"add_file", &[Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)])?;
+            let args = [Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)];
+            sandbox::LUA.call(c"add_file", &args)?;
         }
         self.show_config(&self.manifest().config)
+    }
+
+    /// Errors: `Config` when the role has only the life cycle of Cartridge or Tarantool 3.
+    pub(super) fn check_hooks(&self) -> Result<()> {
+        let deadline = Deadline::after_ms(self.manifest().timeout_ms);
+        Ok(self.run((self.group, Context::default()), c"check_hooks", "", Vec::new(), deadline).map(drop)?)
     }
 
     /// Stops it, and interrupts what still runs.
     pub(super) fn unload(&self) {
         self.stop();
-        self.group.close();
+        sandbox::close(self.group);
         LOADED.with_borrow_mut(|all| all.remove(&self.group));
-        // It only clears entries of tables.
-        let _ = LUA.call(c"unload", &[Arg::Number(self.group.0)]);
     }
 
     pub fn manifest(&self) -> &Manifest {
@@ -130,27 +155,35 @@ impl Loaded {
 
     fn run(
         &self,
-        group: Group,
+        (group, context): (Group, Context),
         entry: &'static CStr,
         name: &str,
         input: Vec<u8>,
         until: Deadline,
     ) -> Result<Vec<u8>, Raised> {
         let (key, name, client) = (Arg::Number(self.group.0), member(name).to_owned(), audit::client());
-        let program =
-            move || audit::for_client(client, || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]));
+        let call = move || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]);
+        let program = move || audit::for_client(client, || context.enter(call));
         supervisor::run_apart(group, until, program).map_err(|raised| self.scrubbed(raised))
     }
 
-    fn scrubbed(&self, raised: Raised) -> Raised {
-        let text = self.config.borrow().scrub(&raised.error.to_string());
-        Raised { error: Error::from_text(raised.error.code, &text), ..raised }
+    /// The text without the secrets of the configuration.
+    pub(super) fn scrub(&self, text: &str) -> String {
+        self.config.borrow().scrub(text)
+    }
+
+    fn scrubbed(&self, mut raised: Raised) -> Raised {
+        // A secret may reach from the message into the hint.
+        let Error { message, hint, .. } = Error::from_text(raised.error.code, &self.scrub(&raised.error.to_string()));
+        (raised.error.message, raised.error.hint) = (message, hint);
+        raised
     }
 
     /// Runs a step of the life cycle, if the role has it.
     pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), Trouble> {
         let group = self.life.get().filter(|life| life.is_open()).unwrap_or(self.group);
-        let ran = self.run(group, c"hook", step, config.revealed(), Deadline::after_ms(self.manifest().timeout_ms));
+        let deadline = Deadline::after_ms(self.manifest().timeout_ms);
+        let ran = self.run((group, Context::default()), c"hook", step, config.revealed(), deadline);
         ran.map(drop).map_err(|raised| trouble(step, &Error::internal(config.scrub(&raised.error.to_string()))))
     }
 
@@ -170,7 +203,7 @@ impl Loaded {
                 return Ok(());
             }
             self.config.replace(config.clone());
-            self.life.set(Some(Group::open()));
+            self.life.set(Some(self.group.open_part()));
             self.hook("start", config)?;
             self.is_started.set(true);
             self.next_check.set(Deadline::after_ms(0));
@@ -207,6 +240,33 @@ impl Loaded {
         self.life.get().inspect(|life| life.close());
     }
 
+    /// A fiber of this group has raised. One that `start` created fails the role.
+    pub(super) fn fiber_failed(&self, group: Group, error: String) {
+        if self.life.get() == Some(group) {
+            self.crash.replace(Some(error));
+            super::wake_agents();
+        }
+    }
+
+    /// None when it retires already: then new connections must not keep it from ending.
+    pub(super) fn count_connection(&self) -> Option<Connection<'_>> {
+        (!self.is_retiring.get()).then(|| {
+            self.connections.set(self.connections.get() + 1);
+            Connection(self)
+        })
+    }
+
+    /// Whether no call and no connection runs that it has to wait for.
+    pub(super) fn is_drained(&self) -> bool {
+        self.calls.get() == 0 && self.connections.get() == 0
+    }
+
+    fn tell_if_drained(&self) {
+        if self.is_retiring.get() && self.is_drained() {
+            super::wake_agents();
+        }
+    }
+
     /// Errors: `NotReady` when it takes no call just now.
     pub(super) fn check_room(&self) -> Result<()> {
         super::memory::check()?;
@@ -221,30 +281,31 @@ impl Loaded {
 
     fn counted(
         &self,
-        group: Group,
+        within: (Group, Context),
         entry: &'static CStr,
         name: &str,
         input: Vec<u8>,
         deadline: Deadline,
     ) -> Result<Vec<u8>, Raised> {
         self.calls.set(self.calls.get() + 1);
-        let result = self.run(group, entry, name, input, deadline);
-        if self.calls.replace(self.calls.get() - 1) == 1 && self.is_retiring.get() {
-            super::wake_agents();
-        }
+        let result = self.run(within, entry, name, input, deadline);
+        self.calls.set(self.calls.get() - 1);
+        self.tell_if_drained();
         result
     }
 
     /// Calls a function with a MessagePack array of arguments.
-    pub(super) fn call(&self, name: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
-        self.counted(self.group, c"call", name, args.to_vec(), deadline).map_err(|raised| named(raised, name).error)
+    pub(super) fn call(&self, name: &str, args: &[u8], caller: Option<RoleId>, deadline: Deadline) -> Result<Vec<u8>> {
+        nested::check_depth(args)?;
+        let result = self.counted((self.group, Context::of_caller(caller)), c"call", name, args.to_vec(), deadline);
+        result.map(for_clients).map_err(|raised| named(raised, name).error)
     }
 
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
     pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, Raised> {
         // That of `one` ends with the lease.
         let group = self.life.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
-        self.counted(group, c"compute", &task.name, shown::order(task, None), deadline)
+        self.counted((group, context_of(task)), c"compute", &task.name, shown::order(task, None), deadline)
     }
 
     /// Whether `compute` may run; what runs is interrupted when that ends.
@@ -265,59 +326,11 @@ impl Loaded {
             task.args.as_ref().map_or(Arg::Nil, |args| Arg::Bytes(args)),
             computed.map_or(Arg::Nil, Arg::Bytes),
         ];
-        supervisor::run(Some(self.group), || LUA.call(c"handle", &args)).map_err(|raised| self.scrubbed(raised))
+        let handle = || context_of(task).enter(|| LUA.call(c"handle", &args));
+        supervisor::run(Some(self.group), handle).map_err(|raised| self.scrubbed(raised))
     }
 }
 
-/// `core.group()`: the number of the running program's group, or nothing.
-///
-/// # Safety
-/// Called by Lua only, on the tx thread.
-pub unsafe extern "C-unwind" fn group(l: *mut lua_State) -> c_int {
-    // SAFETY: a C call has room for one result.
-    Group::current().map(|group| unsafe { lua::lua_pushnumber(l, group.0 as f64) }).is_some().into()
-}
-
-/// `core.supervise(function, group)`: runs the body of a role's fiber; returns nothing when its group is closed.
-///
-/// # Safety
-/// As `group`.
-pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
-    // SAFETY: works on the stack of this call, on top of which the function leaves what it raised.
-    unsafe {
-        let Some(group) = uint_arg(l, 2).map(Group).filter(|group| group.is_open()) else { return 0 };
-        lua::lua_settop(l, 1);
-        around_function(l, |body| {
-            let raised = || Error::new(Code::Procedure, "").into();
-            supervisor::run(Some(group), || body().then_some(()).ok_or_else(raised)).map_err(
-                |Raised { error, .. }| {
-                    if error.code != Code::Procedure {
-                        let reason = error.to_string();
-                        lua::lua_pushlstring(l, reason.as_ptr().cast(), reason.len());
-                    }
-                    error
-                },
-            )
-        })
-    }
-}
-
-/// `core.fiber_failed(key, group, error)`: returns the error without secrets. One of `start`'s fibers fails its role.
-///
-/// # Safety
-/// As `group`.
-pub unsafe extern "C-unwind" fn fiber_failed(l: *mut lua_State) -> c_int {
-    // SAFETY: the string is an argument and stays on the stack until this function returns.
-    unsafe {
-        answer_bytes(l, || {
-            let loaded = LOADED.with_borrow(|all| all.get(&Group(uint_arg(l, 1)?))?.upgrade());
-            let Some(loaded) = loaded else { return Ok(b"a fiber of a role that has ended".to_vec()) };
-            let error = loaded.config.borrow().scrub(&String::from_utf8_lossy(bytes_arg(l, 3).unwrap_or_default()));
-            if loaded.life.get() == uint_arg(l, 2).map(Group) {
-                loaded.crash.replace(Some(error.clone()));
-                super::wake_agents();
-            }
-            Ok(error.into_bytes())
-        })
-    }
+fn context_of(task: &Task) -> Context {
+    Context { caller: None, task: Some(format!("{} {}", task.name, task.id())) }
 }

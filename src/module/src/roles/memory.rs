@@ -1,49 +1,31 @@
-//! The memory of Lua. When it runs out the process ends, so above `lua_memory_max_mb` roles get no new work, and are loaded
-//! anew one by one until there is room: Lua does not tell whose memory it is.
+//! Makes room when Lua takes more than `lua_memory_max_mb`: collects garbage, and then resets roles and procedures one by
+//! one, the largest first. A role is reloaded; a procedure loses its globals, its fibers and its running calls.
 
-use super::loaded::LUA;
-use crate::host::{Deadline, Due, fiber, script, turn};
-use model::{Code, Error, Result};
-use std::cell::Cell;
+use super::agent::Agent;
+use crate::host::lua_memory::{self, is_above_percent};
+use crate::host::supervisor::Group;
+use crate::host::{Deadline, fiber, sandbox, script, turn};
+use crate::storage::programs;
+use model::Result;
 
-/// The pause when it was none of the roles.
+pub use lua_memory::{check, is_short};
+
+/// The pause when no reset has helped.
 const PAUSE_S: f64 = 5.0;
-
-thread_local! {
-    static LIMIT_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
-    static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
-}
-
-pub(super) fn set_limit(bytes: usize) {
-    LIMIT_BYTES.set(bytes);
-}
-
-/// Who is told so hears from `roles::changed` when there may be room again.
-pub fn is_short() -> bool {
-    let is_short = script::memory_bytes() > LIMIT_BYTES.get();
-    DUE.get().filter(|_| is_short).inspect(|due| due.wake());
-    is_short
-}
-
-/// Errors: `NotReady` while memory is short.
-pub fn check() -> Result<()> {
-    if !is_short() {
-        return Ok(());
-    }
-    let message = format!("Lua takes more than {} MiB on this instance", LIMIT_BYTES.get() >> 20);
-    Err(Error::new(Code::NotReady, message).with_hint("roles are being restarted; see the setting lua_memory_max_mb"))
-}
+/// A procedure that holds less is left alone. Roles are reloaded in any case, as a last resort: the estimate misses what
+/// they keep in libraries of the machine.
+const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn start() -> Result<()> {
-    let due: &'static Due = Box::leak(Box::new(Due::new()?));
-    DUE.set(Some(due));
+    let shortage = lua_memory::start()?;
     turn::each(|| _ = is_short());
     fiber::spawn("pico_lua_memory", move || {
         while !fiber::is_cancelled() {
-            due.wait();
+            shortage.wait();
             if is_short() && make_room() != Ok(true) {
                 fiber::sleep(PAUSE_S);
             }
+            lua_memory::notify();
             super::notify();
         }
     })
@@ -53,27 +35,47 @@ pub(super) fn start() -> Result<()> {
 /// Returns whether there is room now.
 fn make_room() -> Result<bool> {
     // Just below the limit all time would go into collecting.
-    let has_room = || collect().map(|()| script::memory_bytes() < LIMIT_BYTES.get() / 10 * 9);
-    for agent in super::agents() {
-        if script::memory_bytes() < LIMIT_BYTES.get() / 2 * 3 && has_room()? {
+    let collect = || lua_memory::inspect(sandbox::collect).map(|bytes| bytes < lua_memory::limit() / 10 * 9);
+    // Far above it there may be no time to collect first.
+    let is_urgent = is_above_percent(150);
+    if !is_urgent && collect()? {
+        return Ok(true);
+    }
+    let mut is_collected = !is_urgent;
+    for (group, bytes) in lua_memory::inspect(sandbox::by_size)? {
+        let agent = super::agents().into_iter().find(|agent| agent.loaded().any(|loaded| loaded.group == group));
+        if agent.is_none() && bytes < PROCEDURE_BYTES_MIN {
+            continue;
+        }
+        if !is_collected && bytes < lua_memory::limit() / 2 && collect()? {
             return Ok(true);
         }
-        log::warn!("role {}: loaded anew, as Lua takes {} MiB", agent.name, script::memory_bytes() >> 20);
-        agent.must_reload.set(true);
-        agent.due.wake();
-        let is_reloaded = || (!agent.must_reload.get() || super::agent(&agent.name).is_none()).then_some(());
-        super::changed()?.wait_until(Deadline::NEVER, "a role", is_reloaded)?;
-        collect()?;
+        match agent {
+            Some(agent) => reload(&agent, bytes)?,
+            None => reset_procedure(group, bytes),
+        }
+        if collect()? {
+            return Ok(true);
+        }
+        is_collected = true;
     }
-    Ok(!is_short())
+    Ok(!is_collected && collect()? || !is_short())
 }
 
-/// Two cycles of the collector, in slices: the first may have begun before the garbage came about.
-fn collect() -> Result<()> {
-    for _ in 0..2 {
-        while LUA.call(c"collect", &[])?.is_empty() {
-            fiber::sleep_zero();
-        }
+fn reload(agent: &Agent, bytes: usize) -> Result<()> {
+    let (name, total_mib) = (&agent.name, script::memory_bytes() >> 20);
+    log::warn!("role {name}: loaded anew, as Lua takes {total_mib} MiB; the role holds about {}", bytes >> 20);
+    agent.must_reload.set(true);
+    agent.due.wake();
+    let is_reloaded = || (!agent.must_reload.get() || super::agent(name).is_none()).then_some(());
+    super::changed()?.wait_until(Deadline::NEVER, "a role", is_reloaded)
+}
+
+fn reset_procedure(group: Group, bytes: usize) {
+    if let Some(name) = programs::reset(group) {
+        let total_mib = script::memory_bytes() >> 20;
+        log::warn!("procedure {name}: reset, as Lua takes {total_mib} MiB; the procedure holds about {}", bytes >> 20);
     }
-    Ok(())
+    // Its fibers were woken, and end in this turn of the loop. Until then their stacks hold the memory.
+    fiber::sleep_zero();
 }

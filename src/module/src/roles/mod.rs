@@ -6,11 +6,13 @@
 //! | `migration_files`, `steps` | which migrations a version brings, and what their statements do |
 //! | `migrate`, `undo` | on the Raft leader: the migrations of a roll-out, and how far a failed one is undone |
 //! | `agent`, `seat` | one fiber for each role brings this instance in line with the catalog |
-//! | `loaded`, `call`, `memory` | a version in Lua, the way to its functions, and the memory of all of them |
+//! | `loaded`, `call`, `fibers` | a version in its sandbox, the way to its functions, and the fibers that it starts |
+//! | `memory` | makes room when Lua takes too much memory |
 
 pub mod admin;
 mod agent;
 pub mod call;
+pub mod fibers;
 pub mod labels;
 pub mod loaded;
 pub mod memory;
@@ -23,9 +25,10 @@ mod steps;
 mod undo;
 
 use crate::access::logins;
-use crate::host::{Call, Deadline, Event, fiber, supervisor};
+use crate::host::{Call, Deadline, Event, fiber, lua_memory, supervisor};
 use crate::node::schema_change::{self, Everywhere};
 use crate::node::{self, Node};
+use crate::storage::programs;
 use agent::Agent;
 use catalog::programs::ProgramChange;
 use catalog::{Instance, Op, Setting, State};
@@ -69,7 +72,8 @@ pub fn on_change(node: &'static Node, state: &State) {
         return;
     }
     supervisor::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
-    memory::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
+    lua_memory::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
+    programs::on_change(state);
     for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_ENDING.get()) {
         if let Err(error) = start_agent(node, name) {
             log::error!("role {name}: no fiber: {error}");

@@ -1,4 +1,4 @@
--- The versions of roles that are loaded here, by their keys, and the calls into them. Values are MessagePack.
+-- The calls into the versions of roles that are loaded here, by the keys of their sandboxes. Values are MessagePack.
 local script, sandbox = ...
 local core = require('picodata.core')
 local facade = require('picodata.facade')
@@ -7,11 +7,17 @@ local msgpack = require('msgpack')
 local runtime = {}
 
 local HOOKS = {'start', 'stop', 'configure', 'check', 'validate'}
+--- The life cycle of roles in Cartridge and Tarantool 3.
+local FOREIGN_HOOKS = {'init', 'apply_config', 'validate_config', 'apply'}
 local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'replace', 'replace_object', 'upsert',
     'upsert_object'}
 
---- What `init.lua` returned, and what it was given: {files = {path = content}, config}.
-local roles, given = {}, {}
+local run = sandbox.run
+
+--- What `init.lua` returned.
+local function role_of(key)
+    return sandbox.get(key).program
+end
 
 --- How the attempts that run have ended themselves, by their Lua threads: a `pcall` does not take that back.
 local endings = setmetatable({}, {__mode = 'k'})
@@ -29,13 +35,15 @@ local function outcome(result, reason)
     return result
 end
 
---- The same for an attempt at a task.
-local function attempt(handler, ...)
+--- The same for an attempt at a task, which also fails by returning false and a reason.
+local function attempt(handler, key, ...)
     local thread = coroutine.running()
     endings[thread] = nil
-    local result, reason = handler(...)
+    local result, reason = run(handler, key, ...)
     if endings[thread] then
         error(endings[thread])
+    elseif result == false and reason ~= nil then
+        error(reason, 0)
     end
     return outcome(result, reason)
 end
@@ -50,10 +58,22 @@ local Task = {
     end,
 }
 local Tx = table.copy(Task)
-Task.__index, Tx.__index = Task, Tx
 Tx.sql, Tx.submit = facade._bind('sql', core.call_in_task), facade._bind('task.submit', core.call_in_task)
 for _, name in ipairs(CRUD) do
     Tx[name] = facade._bind('crud.' .. name, core.call_in_task)
+end
+
+-- `tx:retry(1)` means the same as `tx.retry(1)`.
+for _, class in ipairs({Task, Tx}) do
+    for name, func in pairs(class) do
+        class[name] = function(...)
+            if getmetatable((...)) == class then
+                return func(select(2, ...))
+            end
+            return func(...)
+        end
+    end
+    class.__index = class
 end
 
 local function expect(value, kind, what)
@@ -95,49 +115,83 @@ local function offers(role)
     return found
 end
 
-function runtime.add_file(key, path, content)
-    given[key] = given[key] or {files = {}}
-    given[key].files[path] = content
+function runtime.set_config(key, config)
+    sandbox.get(key).config = msgpack.decode(config)
 end
 
-function runtime.set_config(key, config)
-    given[key].config = msgpack.decode(config)
+--- The globals that only roles have.
+local function add_globals(instance)
+    local env = instance.env
+
+    --- The content of a file of the role; nil when it has none of this path.
+    function env.role_file(path)
+        return instance.files[path]
+    end
+
+    function env.role_config()
+        return instance.config
+    end
+
+    --- The name of the user who called the running function; nil outside of a call.
+    function env.role_caller()
+        local name = core.caller()
+        return name ~= '' and name or nil
+    end
 end
+jit.off(add_globals, true)
 
 --- Runs `init.lua`; returns what it offers.
 function runtime.load(key, name)
-    local role = sandbox.new(name, given[key], key)('init')
+    local instance = sandbox.get(key)
+    add_globals(instance)
+    local role = run(instance.env.require, key, 'init')
     if type(role) ~= 'table' then
         script.raise('CONFIG', 'init.lua returns no table (hint: end it with `return %s`)', name)
     end
     check_spelling(role)
-    roles[key] = role
+    instance.program = role
     return script.pack(offers(role))
 end
 
-function runtime.unload(key)
-    roles[key], given[key] = nil, nil
+--- Whether a text calls a member of this name, besides defining it.
+local function calls(text, name)
+    return text:gsub('function%s+[%w_.:]+', ''):find('[.:]' .. name .. '%s*%(') ~= nil
+end
+
+--- Refuses a role that was written for Cartridge or Tarantool 3: it would be healthy, and do nothing.
+function runtime.check_hooks(key)
+    local role, text = role_of(key), sandbox.get(key).files['init.lua'] or ''
+    for _, name in ipairs(role.start == nil and FOREIGN_HOOKS or {}) do
+        local is_helper = (role.functions or role.tasks) ~= nil and calls(text, name)
+        if type(role[name]) == 'function' and not is_helper then
+            script.raise('CONFIG', 'init.lua: "%s" is never called: it belongs to roles of Cartridge or Tarantool 3'
+                .. ' (hint: call it from start(config), configure(config) or validate(config))', name)
+        end
+    end
 end
 
 --- One step of the life cycle. It fails by raising, or by returning false or nil and a reason.
 function runtime.hook(key, name, config)
-    if roles[key][name] == nil then
+    local step = role_of(key)[name]
+    if step == nil then
         return
+    elseif name == 'stop' then
+        sandbox.hold_ports(sandbox.get(key))
     end
-    local is_good, reason = roles[key][name]((msgpack.decode(config)))
+    local is_good, reason = run(step, key, (msgpack.decode(config)))
     if is_good == false or is_good == nil and reason ~= nil then
         error(reason or 'it returned false', 0)
     end
 end
 
 function runtime.call(key, name, args)
-    return script.pack(outcome(roles[key].functions[name](script.unpack(args))))
+    return script.pack(outcome(run(role_of(key).functions[name], key, script.unpack(args))))
 end
 
 function runtime.compute(key, name, order)
-    local compute, task = roles[key].tasks[name].compute, msgpack.decode(order)
+    local compute, task = role_of(key).tasks[name].compute, msgpack.decode(order)
     if type(compute) == 'function' then
-        return script.pack(attempt(compute, setmetatable(task, Task)))
+        return script.pack(attempt(compute, key, setmetatable(task, Task)))
     end
     local result = box.func[compute]:call({task})
     return script.pack(box.tuple.is(result) and result:totable() or result)
@@ -145,20 +199,15 @@ end
 
 --- The transaction of a task: its `run`, or with what was computed its `apply`. Returns the task's result.
 function runtime.handle(key, name, id, number, task_key, idempotency_key, args, computed)
-    local handler = roles[key].tasks[name]
+    local handler = role_of(key).tasks[name]
     task_key = task_key and msgpack.decode(task_key)
     local tx = setmetatable({id = id, attempt = number, key = task_key, idempotency_key = idempotency_key}, Tx)
     if computed == nil then
-        return script.pack(attempt(type(handler) == 'table' and handler.run or handler, tx, script.unpack(args)))
+        return script.pack(attempt(type(handler) == 'table' and handler.run or handler, key, tx, script.unpack(args)))
     end
     tx.args = msgpack.decode(args)
-    local result = attempt(handler.apply, tx, script.unpack('\x91' .. computed))
+    local result = attempt(handler.apply, key, tx, script.unpack('\x91' .. computed))
     return result == nil and computed or script.pack(result)
-end
-
---- Collects garbage for a moment; returns something at the end of a cycle.
-function runtime.collect()
-    return collectgarbage('step', 1024) and 'done' or nil
 end
 
 return runtime

@@ -1,7 +1,7 @@
 //! From a task as a user asks for it to its row: the handler's policy, and where the key lies.
 
 use super::Router;
-use crate::host::{Deadline, clock, random};
+use crate::host::{Deadline, clock, context, random};
 use crate::node;
 use catalog::State;
 use crud::wire;
@@ -62,7 +62,9 @@ impl Router {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
         let (policy, home) = (policy_of(&state, &submission.task)?, self.home_of(&submission)?);
         state.judge_execute(by, &submission.task)?;
-        Ok(submission.into_task(policy, home, by, clock::wall_us(), [random::number(), random::number()]))
+        // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.
+        let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(by);
+        Ok(submission.into_task(policy, home, owner, clock::wall_us(), [random::number(), random::number()]))
     }
 
     /// Runs a transaction of SQL that submits tasks; returns the array of its operations' answers, and the tasks' ids.

@@ -1,20 +1,19 @@
--- Users' programs. Bodies of procedures are compiled once for each version. A function returns MessagePack, or nothing
--- when it does not know the program.
-local script = ...
+-- Users' programs other than roles: global functions, and the bodies of procedures, each in a sandbox of its own.
+local own, script, sandbox = ...
+local fiber = require('fiber')
 local json = require('picodata.json')
 local msgpack = require('msgpack')
+local pickle = require('pickle')
 
 local programs = {}
 
 --- What a procedure may return.
 local ANSWER_MIB_MAX = 64
+--- An answer is converted in slices of about this many values, or bytes of MessagePack.
+local SLICE_VALUES, SLICE_BYTES = 5000, 64 * 1024
 
---- Bodies by the names of their procedures: {version=, run=}.
-local compiled = {}
-local returned
-
---- Makes the body a function of its parameters, which are its locals.
-function programs.compile(name, version, parameters, text)
+--- Makes the body a function of its parameters, which are its locals. Without a sandbox's key it is only checked.
+function programs.compile(key, name, parameters, text)
     parameters = msgpack.decode(parameters)
     for _, parameter in ipairs(parameters) do
         if not parameter:match('^[%a_][%w_]*$') or loadstring('local ' .. parameter) == nil then
@@ -22,41 +21,9 @@ function programs.compile(name, version, parameters, text)
         end
     end
     local locals = #parameters > 0 and ('local %s = ... '):format(table.concat(parameters, ', ')) or ''
-    local body, failure = loadstring("local picodata = require('picodata') " .. locals .. text, '=' .. name)
-    if body == nil then
-        script.raise('SYNTAX', '%s', failure)
-    end
-    -- Nothing can end a loop that the JIT has compiled.
-    jit.off(body, true)
-    -- One that is only checked has no version yet.
-    compiled[name] = version > 0 and {version = version, run = body} or compiled[name]
-end
-
-local function packed_rows(rows, width)
-    if type(rows) ~= 'table' then
-        error(('a procedure that RETURNS TABLE returns an array of rows, not %s'):format(type(rows)), 0)
-    end
-    local answer = {}
-    for i, row in ipairs(rows) do
-        if type(row) ~= 'table' and not box.tuple.is(row) then
-            error(('row %d of the answer is no array'):format(i), 0)
-        end
-        local values = {}
-        for column = 1, width do
-            local value = row[column]
-            values[column] = value == nil and msgpack.NULL or value
-        end
-        answer[i] = setmetatable(values, {__serialize = 'seq'})
-    end
-    return msgpack.encode(setmetatable(answer, {__serialize = 'seq'}))
-end
-
-local function packed(result, width)
-    if width > 0 then
-        return packed_rows(result, width)
-    end
-    local text = result == nil and msgpack.NULL or json.encode(result)
-    return msgpack.encode({{text}})
+    local instance = key and sandbox.get(key) or {env = _G}
+    local body, failure = instance.env.loadstring('local picodata = picodata ' .. locals .. text, '=' .. name)
+    instance.program = body or script.raise('SYNTAX', '%s', failure)
 end
 
 local function bounded(value)
@@ -66,7 +33,48 @@ local function bounded(value)
     return value
 end
 
---- Calls a function by its global name, which may have dots.
+local function packed_rows(rows, width, pause)
+    if type(rows) ~= 'table' then
+        error(('a procedure that RETURNS TABLE returns an array of rows, not %s'):format(type(rows)), 0)
+    end
+    local parts, rows_per_slice = {}, math.ceil(SLICE_VALUES / width)
+    local values = setmetatable({}, {__serialize = 'seq'})
+    for i, row in ipairs(rows) do
+        if type(row) ~= 'table' and not box.tuple.is(row) then
+            error(('row %d of the answer is no array'):format(i), 0)
+        end
+        for column = 1, width do
+            local value = row[column]
+            values[column] = value == nil and msgpack.NULL or value
+        end
+        parts[i] = msgpack.encode(values)
+        if pause and i % rows_per_slice == 0 then
+            pause()
+        end
+    end
+    return '\xdd' .. pickle.pack('N', #parts) .. table.concat(parts)
+end
+
+--- The MessagePack of one row with the JSON of a value. It calls no code of the user's.
+local json_row = own.uninterrupted(function(bytes, pause)
+    return msgpack.encode({{json.of_msgpack(bytes, pause, SLICE_VALUES)}})
+end)
+
+local function yield()
+    fiber.sleep(0)
+end
+
+local function packed(result, width, pause)
+    if width > 0 then
+        return packed_rows(result, width, pause)
+    elseif result == nil then
+        return msgpack.encode({{msgpack.NULL}})
+    end
+    local bytes = msgpack.encode(result)
+    return #bytes > ANSWER_MIB_MAX * 2 ^ 20 and bytes or json_row(bytes, #bytes > SLICE_BYTES and pause or nil)
+end
+
+--- Calls a function by its global name, which may have dots. Returns nothing when there is no such function.
 function programs.global(name, args)
     local func = _G
     for part in name:gmatch('[^.]+') do
@@ -77,21 +85,10 @@ function programs.global(name, args)
     end
 end
 
---- Runs a procedure. `answer` has to follow without a yield.
-function programs.run(name, version, args)
-    local known = compiled[name]
-    if known == nil or known.version ~= version then
-        return nil
-    end
-    returned = bounded(known.run(script.unpack(args)))
-    return 'done'
-end
-
---- What it returned, as rows of this width, or with 0 as one value in JSON.
-function programs.answer(width)
-    local result = returned
-    returned = nil
-    local is_packed, bytes = pcall(packed, result, width)
+--- Runs a procedure. Returns its answer as rows of this width, or with 0 as one value in JSON.
+function programs.run(key, args, width, may_yield)
+    local result = bounded((sandbox.run(sandbox.get(key).program, key, script.unpack(args))))
+    local is_packed, bytes = pcall(packed, result, width, may_yield and yield)
     if not is_packed then
         error('what it returned can not be sent: ' .. tostring(bytes), 0)
     end

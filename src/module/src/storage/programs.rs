@@ -1,57 +1,153 @@
 //! Users' programs in Lua: global functions, and the bodies of procedures.
+//!
+//! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the procedure
+//! is replaced or dropped and its last call has ended.
 
-use crate::host::script::{Arg, COMMON, Raised, Script};
-use crate::host::supervisor;
+use crate::host::script::{Arg, COMMON, OWN, Raised, Script};
+use crate::host::supervisor::{self, Group};
+use crate::host::{Deadline, audit, lua_memory, sandbox, session};
+use catalog::State;
 use model::msgpack::{write_array_len, write_str};
 use model::routine::{Returns, Routine};
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, RoleId, nested};
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
-static LUA: Script = Script { name: c"=picodata.programs", source: include_str!("programs.lua"), uses: &[&COMMON] };
+static LUA: Script =
+    Script { name: c"=picodata.programs", source: include_str!("programs.lua"), uses: &[&OWN, &COMMON, &sandbox::LUA] };
+
+const KIND: &str = "procedure";
+
+/// One version of a procedure in its sandbox.
+struct Body {
+    name: String,
+    version: u64,
+    group: Group,
+}
+
+impl Drop for Body {
+    fn drop(&mut self) {
+        sandbox::close(self.group);
+        sandbox::release_ports(KIND, &self.name);
+    }
+}
+
+thread_local! {
+    /// The newest version of each procedure that was called. Never dropped: Lua is gone when the thread ends.
+    static BODIES: &'static RefCell<BTreeMap<String, Rc<Body>>> = Box::leak(Box::default());
+}
+
+fn bodies() -> &'static RefCell<BTreeMap<String, Rc<Body>>> {
+    BODIES.with(|bodies| *bodies)
+}
 
 /// Runs a function by its global name, with a MessagePack array of arguments. May yield.
 ///
-/// Errors: `NoSuchFunction`; `Procedure` with what it raised. An error of ours that it passes on keeps its code.
+/// Errors: `NoSuchFunction`; `LimitExceeded` for arguments that nest too deep; `Procedure` with what it raised. An error of
+/// ours that it passes on keeps its code.
 pub fn global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
+    nested::check_depth(args)?;
     match LUA.call(c"global", &[name.into(), Arg::Bytes(args)]) {
         Ok(result) if result.is_empty() => {
             Err(Error::new(Code::NoSuchFunction, format!("there is no Lua function {name} on this instance"))
                 .with_hint("deploy it in a role, or define it as a global function on every instance"))
         }
-        result => result.map_err(|raised| named(raised, format_args!("function {name}")).error),
+        Ok(result) => Ok(for_clients(result)),
+        Err(raised) => Err(named(raised, format_args!("function {name}")).error),
     }
 }
 
-/// Compiles the body of a procedure. Errors: `Syntax`.
+/// A result of Lua as all connectors can read it.
+pub fn for_clients(result: Vec<u8>) -> Vec<u8> {
+    match nested::invalid_text_as_binary(&result) {
+        Cow::Owned(converted) => converted,
+        Cow::Borrowed(_) => result,
+    }
+}
+
+/// Checks that the body of a procedure compiles. Errors: `Syntax`.
 pub fn compile(routine: &Routine) -> Result<()> {
+    compile_in(Arg::Nil, routine)
+}
+
+fn compile_in(sandbox: Arg<'_>, routine: &Routine) -> Result<()> {
     let mut parameters = Vec::new();
     write_array_len(&mut parameters, routine.parameters.len());
     routine.parameters.iter().for_each(|parameter| write_str(&mut parameters, &parameter.name));
     let (name, body) = (routine.name.as_str(), routine.body.as_str());
-    let compiled =
-        LUA.call(c"compile", &[name.into(), Arg::Number(routine.version), Arg::Bytes(&parameters), body.into()]);
+    let compiled = LUA.call(c"compile", &[sandbox, name.into(), Arg::Bytes(&parameters), body.into()]);
     compiled.map(drop).map_err(|raised| raised.error.about(format_args!("procedure \"{name}\"")))
 }
 
-/// Runs a procedure, and returns its rows. May yield.
+/// Does not yield. Errors: `Syntax`.
+fn body_of(routine: &Routine) -> Result<Rc<Body>> {
+    let known = bodies().borrow().get(&routine.name).cloned();
+    if let Some(known) = known.as_ref().filter(|known| known.version == routine.version) {
+        return Ok(Rc::clone(known));
+    }
+    let body = Rc::new(Body { name: routine.name.clone(), version: routine.version, group: Group::open() });
+    sandbox::open(body.group, KIND, &routine.name)?;
+    compile_in(Arg::Number(body.group.0), routine)?;
+    if known.as_ref().is_none_or(|known| known.version < routine.version) {
+        bodies().borrow_mut().insert(routine.name.clone(), Rc::clone(&body));
+    }
+    Ok(body)
+}
+
+/// Lets the sandboxes of procedures end that were replaced or dropped. Does not yield.
+pub fn on_change(state: &State) {
+    let is_current =
+        |name: &String, body: &Body| state.schema.routines.get(name).is_some_and(|now| now.version == body.version);
+    let outdated: Vec<_> = bodies().borrow_mut().extract_if(.., |name, body| !is_current(name, body)).collect();
+    drop(outdated);
+}
+
+/// Interrupts the calls and fibers of a procedure that holds too much memory; its next call gets a new sandbox. Returns
+/// its name, unless it has been replaced.
+pub fn reset(group: Group) -> Option<String> {
+    group.close_for_memory();
+    sandbox::close(group);
+    let removed = bodies().borrow_mut().extract_if(.., |_, body| body.group == group).next();
+    removed.map(|(name, _)| name)
+}
+
+/// The number of columns in the answer; 0 when that is one value as JSON.
+fn width_of(routine: &Routine) -> Arg<'static> {
+    Arg::Number(if let Returns::Rows(columns) = &routine.returns { columns.len() as u64 } else { 0 })
+}
+
+/// Runs a procedure on this fiber, within the transaction of a task, and returns its rows.
 ///
-/// Errors: as `global`; `Syntax`; `LimitExceeded` when it kept all others waiting or returned too much.
+/// Errors: as `global`; `Syntax`; `LimitExceeded` when it kept all others waiting, or took or returned too much.
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
-    // No columns: the answer is one value as JSON.
-    let width = if let Returns::Rows(columns) = &routine.returns { columns.len() as u64 } else { 0 };
-    let args = [routine.name.as_str().into(), Arg::Number(routine.version), Arg::Bytes(args)];
-    let run = || supervisor::run(None, || LUA.call(c"run", &args));
-    let ran = run().and_then(|ran| match ran.is_empty() {
-        true => compile(routine).map_err(Raised::from).and_then(|()| run()),
-        false => Ok(ran),
-    });
-    // Not on the procedure's time: it is over, and may have written.
-    let rows = ran.and_then(|_| LUA.call(c"answer", &[Arg::Number(width)]));
+    let body = body_of(routine)?;
+    let args = [Arg::Number(body.group.0), Arg::Bytes(args), width_of(routine), Arg::Nil];
+    let rows = supervisor::run(Some(body.group), || LUA.call(c"run", &args));
     rows.map_err(|raised| named(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 
-/// Puts the name of a program before what it raised by itself, or was ended for.
+/// The same on a fiber of its own, with the rights of a role.
+///
+/// Errors: as `run`; `Unknown` when it was interrupted at the deadline or because this fiber was cancelled; `NotReady`
+/// when Lua had no room for it to begin.
+pub fn run_apart(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    lua_memory::await_room(deadline)?;
+    let body = body_of(routine)?;
+    let (key, args, width, client) = (Arg::Number(body.group.0), args.to_vec(), width_of(routine), audit::client());
+    let may_yield = Arg::Number(1);
+    let call = move || LUA.call(c"run", &[key, Arg::Bytes(&args), width, may_yield]);
+    let program = move || audit::for_client(client, || session::acting_as(role, call));
+    let rows = supervisor::run_apart(body.group, deadline, program);
+    rows.map_err(|raised| super::procedure::begun(named(raised, format_args!("procedure \"{}\"", routine.name)).error))
+}
+
+/// Puts the name of a program before what it raised by itself, or was ended for. An error with the application's own code
+/// stays as it was raised.
 pub fn named(raised: Raised, program: impl std::fmt::Display) -> Raised {
     match raised.error.code {
+        _ if raised.error.own_number.is_some() => raised,
         Code::Procedure | Code::LimitExceeded | Code::Cancelled | Code::Unknown => {
             Raised { error: raised.error.about(program), ..raised }
         }

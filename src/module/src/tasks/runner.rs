@@ -34,7 +34,8 @@ pub fn role_of(handler: &str) -> Option<Rc<Loaded>> {
 /// The lanes that this master can run, of suspects or of the others.
 pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
     move |_, lane| {
-        lane.has_suspects == suspects && (role_of(&lane.handler).is_some() || is_procedure(state, &lane.handler))
+        let runs_procedure = || is_procedure(state, &lane.handler) && !roles::memory::is_short();
+        lane.has_suspects == suspects && (role_of(&lane.handler).is_some() || runs_procedure())
     }
 }
 

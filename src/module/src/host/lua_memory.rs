@@ -1,0 +1,88 @@
+//! The limit on Lua's memory. When that memory runs out the process ends, so above `lua_memory_max_mb` roles and
+//! procedures get no new work. `roles::memory` makes room.
+
+use super::{Deadline, Due, Event, script};
+use model::{Code, Error, Result};
+use std::cell::Cell;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The watchdog's thread reads it too.
+static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+struct Signals {
+    shortage: Due,
+    /// Fires when there may be room again, and when an inspection ends.
+    changed: Event,
+}
+
+thread_local! {
+    static SIGNALS: Cell<Option<&'static Signals>> = const { Cell::new(None) };
+    static IS_INSPECTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns the work of the fiber that makes room: it is due whenever `is_short` finds a shortage.
+pub fn start() -> Result<&'static Due> {
+    let signals: &'static Signals = Box::leak(Box::new(Signals { shortage: Due::new()?, changed: Event::new()? }));
+    SIGNALS.set(Some(signals));
+    Ok(&signals.shortage)
+}
+
+pub fn set_limit(bytes: usize) {
+    LIMIT_BYTES.store(bytes, Relaxed);
+}
+
+pub fn limit() -> usize {
+    LIMIT_BYTES.load(Relaxed)
+}
+
+/// Whether Lua takes more than this percentage of the limit, garbage included.
+pub fn is_above_percent(percent: usize) -> bool {
+    script::memory_bytes() > (limit() / 100).saturating_mul(percent)
+}
+
+pub fn is_short() -> bool {
+    let is_short = script::memory_bytes() > limit();
+    SIGNALS.get().filter(|_| is_short).inspect(|signals| signals.shortage.wake());
+    is_short
+}
+
+/// Errors: `NotReady` while memory is short.
+pub fn check() -> Result<()> {
+    if !is_short() {
+        return Ok(());
+    }
+    let message = format!("Lua takes more than {} MiB on this instance", limit() >> 20);
+    Err(Error::new(Code::NotReady, message).with_hint("roles are being restarted; see the setting lua_memory_max_mb"))
+}
+
+/// Errors: as `check`, when the deadline passes first.
+pub fn await_room(deadline: Deadline) -> Result<()> {
+    let Some(signals) = SIGNALS.get() else { return Ok(()) };
+    signals.changed.wait_until(deadline, "memory", || check().ok()).or_else(|_| check())
+}
+
+pub fn notify() {
+    SIGNALS.get().inspect(|signals| signals.changed.notify_all());
+}
+
+/// Runs work that takes many turns of the loop and waits for no program, such as collecting garbage.
+pub fn inspect<T>(work: impl FnOnce() -> T) -> T {
+    IS_INSPECTED.set(true);
+    let result = work();
+    IS_INSPECTED.set(false);
+    notify();
+    result
+}
+
+/// Whether running programs have to wait: one that allocates in each turn would exhaust the memory before an inspection ends.
+pub(super) fn must_pause() -> bool {
+    IS_INSPECTED.get() && is_above_percent(125)
+}
+
+pub(super) fn pause() {
+    if let Some(signals) = SIGNALS.get() {
+        // A cancelled program goes on to its end.
+        let _ = signals.changed.wait_until(Deadline::NEVER, "memory", || (!must_pause()).then_some(()));
+    }
+}

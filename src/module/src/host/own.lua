@@ -1,0 +1,42 @@
+-- The entry to the module's own Lua. The watchdog interrupts nothing while a function of this file is on the stack, so
+-- such code runs to its end and cleans up, also on the fiber of a program that is being ended.
+local msgpack = require('msgpack')
+
+jit.off(true, true)
+
+local own = {}
+
+local function returned(...)
+    return ...
+end
+
+--- The same function, which the watchdog does not interrupt. It must not call users' code.
+function own.uninterrupted(func)
+    return function(...)
+        -- A tail call would take this frame off the stack.
+        return returned(func(...))
+    end
+end
+
+--- Compiles a part such as `setup.lua`. Parts are interpreted: they run rarely, and the JIT makes wrong code of some
+--- loops, which shows only once a process has run them often enough.
+function own.load(part, source)
+    local chunk = assert(loadstring(source, part))
+    jit.off(chunk, true)
+    package.loaded[part] = chunk()
+end
+
+--- Returns the MessagePack of a function's result, or nothing if its part is not loaded yet.
+function own.call(part, name, args)
+    local functions = package.loaded[part]
+    if functions == nil then
+        return nil
+    end
+    local has_returned, result = pcall(functions[name], unpack(msgpack.decode(args), 1, 8))
+    if not has_returned then
+        error(tostring(result), 0)
+    end
+    return returned(msgpack.encode(result))
+end
+
+return own

@@ -1,0 +1,136 @@
+//! Calls over IPROTO of stored Lua functions, such as `conn:call('shop.total', ...)`. A role's function is such a function
+//! in `_func`, whose body calls `picodata.role.call`. Tarantool decodes the arguments and encodes the result itself, which
+//! has two faults that no Lua code can avoid:
+//!
+//! - Its decoder recurses without a limit, so deeply nested arguments overflow the stack.
+//! - Before Tarantool 3 it encodes binary data as a string.
+//!
+//! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
+//! first, and answers with the original MessagePack when a role's result has binary data.
+
+use super::peek::{Memory, Untrusted};
+use super::{error, guard, reply, symbols, version};
+use model::nested;
+use std::cell::Cell;
+use std::ffi::c_int;
+use std::sync::OnceLock;
+use tarantool::ffi::tarantool::box_return_mp;
+
+type CallMethod = unsafe extern "C-unwind" fn(function: *mut Function, args: *mut Port, result: *mut Port) -> c_int;
+
+/// The beginning of `struct func`.
+#[repr(C)]
+struct Function {
+    definition: usize,
+    /// `call` is the first method.
+    methods: usize,
+}
+
+/// The beginning of `struct port_msgpack`. Ports of other kinds share only the first field with it.
+#[repr(C)]
+struct Port {
+    methods: *const usize,
+    data: *const u8,
+    len: u32,
+}
+
+/// Positions in the method table of a port; the second holds before Tarantool 3.
+const DUMP_LUA: usize = 2;
+const DESTROY: usize = 6;
+
+/// The functions of Tarantool that are used here.
+struct Host {
+    call: CallMethod,
+    function_by_name: unsafe extern "C" fn(*const u8, u32) -> *mut Function,
+    create_c_port: unsafe extern "C" fn(*mut Port),
+    /// The method by which a port of MessagePack is recognized.
+    dump_msgpack_to_lua: usize,
+    /// Whether results with binary data need to bypass Lua.
+    loses_binary: bool,
+}
+
+static HOST: OnceLock<Host> = OnceLock::new();
+
+thread_local! {
+    /// Calls over IPROTO that are running.
+    static CALLS: Cell<usize> = const { Cell::new(0) };
+    /// The function of the `picodata.role.call` that has just returned, and its result, if that has binary data.
+    static BINARY_RESULT: Cell<Option<(*mut Function, Vec<u8>)>> = const { Cell::new(None) };
+}
+
+/// After `box.cfg`.
+pub fn install() {
+    if HOST.get().is_none() && replace_call_method().is_none() {
+        log::warn!(
+            "this Tarantool is built in an unknown way: deeply nested arguments of a role's function can end it"
+        );
+    }
+}
+
+fn replace_call_method() -> Option<()> {
+    let [function_by_name, create_c_port, dump_msgpack_to_lua] = symbols::of_stored_functions()?;
+    // SAFETY: the symbols are functions of these types in all versions. The kernel makes the reads and the write that
+    // depend on the layout, and refuses those that it could not serve.
+    unsafe {
+        let function_by_name: unsafe extern "C" fn(*const u8, u32) -> *mut Function =
+            symbols::function(function_by_name);
+        // Each Tarantool has a stored Lua function of this name.
+        let sample = function_by_name(b"LUA".as_ptr(), 3);
+        let methods: usize = Untrusted.read(sample as usize + std::mem::offset_of!(Function, methods))?;
+        let original: usize = Untrusted.read(methods)?;
+        let host = Host {
+            call: symbols::function(original),
+            function_by_name,
+            create_c_port: symbols::function(create_c_port),
+            dump_msgpack_to_lua,
+            loses_binary: !version::has_varbinary_in_lua(),
+        };
+        HOST.set(host).ok()?;
+        Untrusted::write(methods, call as CallMethod as usize)
+    }
+}
+
+/// Notes the result with which `picodata.role.call` is about to return. No fiber switch follows before a stored function
+/// that made the call has returned too.
+pub fn note_result(function: &str, result: &[u8]) {
+    let Some(host) = HOST.get().filter(|host| host.loses_binary && CALLS.get() > 0) else { return };
+    // SAFETY: looks up a name of this length.
+    let stored = || unsafe { (host.function_by_name)(function.as_ptr(), function.len() as u32) };
+    BINARY_RESULT.set(nested::has_binary(result).then(|| (stored(), result.to_vec())));
+}
+
+unsafe extern "C-unwind" fn call(function: *mut Function, args: *mut Port, result: *mut Port) -> c_int {
+    let Some(host) = HOST.get() else { return -1 };
+    // SAFETY: Tarantool passes a function and two ports; the fields of `args` are read only if it holds MessagePack.
+    unsafe {
+        if *(*args).methods.add(DUMP_LUA) != host.dump_msgpack_to_lua {
+            return (host.call)(function, args, result);
+        }
+        if guard::guard(|| nested::check_depth(std::slice::from_raw_parts((*args).data, (*args).len as usize))) != 0 {
+            return -1;
+        }
+        CALLS.set(CALLS.get() + 1);
+        let status = (host.call)(function, args, result);
+        CALLS.set(CALLS.get() - 1);
+        match BINARY_RESULT.take() {
+            Some((of, bytes)) if status == 0 && of == function => replace_result(host, result, &bytes),
+            _ => status,
+        }
+    }
+}
+
+/// Turns a port of Lua values into one that holds this MessagePack.
+unsafe fn replace_result(host: &Host, mut port: *mut Port, bytes: &[u8]) -> c_int {
+    // SAFETY: a port has room for any kind of port, and the context of a C function begins with a pointer to its port.
+    unsafe {
+        let destroy: unsafe extern "C" fn(*mut Port) = symbols::function(*(*port).methods.add(DESTROY));
+        destroy(port);
+        (host.create_c_port)(port);
+        let (context, range) = ((&raw mut port).cast(), bytes.as_ptr_range());
+        reply::unwrap(context);
+        match box_return_mp(context, range.start.cast(), range.end.cast()) {
+            0 => 0,
+            _ => error::raise(&error::last()),
+        }
+    }
+}

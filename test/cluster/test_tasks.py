@@ -119,11 +119,11 @@ def test_a_task_without_a_key_reaches_no_sharded_row_and_tx_ends_with_its_handle
     assert any("outside of the handler" in (answer or "") for answer in late)
 
 
-@pytest.mark.parametrize("code", ["pcall(tx.give_up, 'poor')", "return nil, 'poor'"])
+@pytest.mark.parametrize("code", ["pcall(tx.give_up, 'poor')", "return nil, 'poor'", "return false, 'poor'"])
 def test_a_failure_that_is_not_raised_keeps_no_effect(db, key, code):
     task = run(db, "w.lua", key, code, attempts=1)
     assert (task["state"], value(db, key)) == ("dead", None) and "poor" in task["error"]
-    assert run(db, "w.lua", key, "return false, 'a result'")["result"] is False
+    assert run(db, "w.lua", key, "return false")["result"] is False
 
 
 def test_numbers_keep_their_digits_on_the_way_through_sql(db):
@@ -156,7 +156,7 @@ def test_a_handler_that_asks_to_run_later_uses_no_attempt(db, key, semantics):
 
 def test_failed_attempts_are_kept_and_logged(cluster, db, key):
     task = run(db, "w.lua", key, "error('jam ' .. tx.attempt, 0)", attempts=2)
-    errors = [(failed["attempt"], failed["error"]) for failed in task["errors"]]
+    errors = [(failed["attempt"], failed["error"].partition(" (traceback: ")[0]) for failed in task["errors"]]
     assert errors == [(1, "PROCEDURE: jam 1"), (2, "PROCEDURE: jam 2")]
     assert db.sql("SELECT state, attempt FROM _pico_task WHERE id = ?", task["id"]) == [["dead", 2]]
 

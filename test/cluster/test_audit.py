@@ -3,7 +3,11 @@
 import json
 import os
 import re
+import socket
+import threading
 
+import msgpack
+import programs
 import pytest
 import tarantool
 from harness import wait_until
@@ -115,3 +119,102 @@ def test_statements_of_who_is_audited_are_written_down(watched):
     with pytest.raises(tarantool.error.DatabaseError):
         both.call("picodata.call", (None, None, None, "pay"))
     wait_for(second, "statement", called="pay", user="renamed")
+
+
+def test_statements_are_whole_and_without_passwords(watched):
+    first, _ = watched
+    boss = programs.user(first, "boss", "admin")
+    first.sql("CREATE TABLE notes (id INT PRIMARY KEY, note TEXT)")
+    first.sql("ALTER USER boss SET audit = 'read'")
+    for text in [
+        "/* old rows; create them again later */ DELETE FROM notes",
+        "DELETE FROM notes WHERE note = '; create user x' RETURNING id",
+        "INSERT INTO notes SELECT id + 1, note FROM notes",
+        f"/* {'padding ' * 2000} */ SELECT note FROM notes",
+    ]:
+        boss.sql(text)
+        wait_for(first, "statement", user="boss", text=text)
+    first.sql("ALTER USER boss SET audit = 'write'")
+    for number, text in enumerate(
+        [
+            "EXPLAIN CREATE USER u0 PASSWORD 'hush hush'",
+            "DO $$ BEGIN CREATE USER u1 PASSWORD 'hush hush'; END $$",
+            "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN ALTER USER u2 PASSWORD 'hush hush'; END $$",
+            "\ufeffCREATE USER u3 PASSWORD 'hush hush'",
+            "CRATE USER u4 PASSWORD 'hush hush'",
+            "CREATE USER u5 PASSWORD hush hush",
+        ]
+    ):
+        with pytest.raises(tarantool.error.DatabaseError) as raised:
+            boss.sql(text)
+        assert "hush" not in str(raised.value), text
+        assert "hush" not in wait_for(first, "statement", user="boss", text=f"USER u{number}")["text"]
+
+
+def test_changes_say_what_changed(watched):
+    first, _ = watched
+    first.sql("CREATE TABLE altered (id INT PRIMARY KEY)")
+    first.sql("CREATE ROLE altered")
+    for text, what in [
+        ("ALTER TABLE altered RENAME COLUMN id TO number", "alter table altered rename column id to number"),
+        (f"ALTER USER altered LOGIN PASSWORD '{PASSWORD}'", "alter role altered login password ..."),
+        ("ALTER USER altered PASSWORD NULL", "alter role altered password null"),
+    ]:
+        first.sql(text)
+        wait_for(first, "change", what=what)
+
+
+def test_work_on_another_instance_is_noted_for_its_user(watched):
+    first, _ = watched
+    first.sql("CREATE TABLE looked (id INT PRIMARY KEY)")
+    first.sql("CREATE PROCEDURE look(k INT) LANGUAGE lua ON TABLE looked (k) AS $$ picodata.crud.get('looked', k) $$")
+    programs.user(first, "looker", "SELECT ON looked", "EXECUTE ON PROCEDURE look")
+    first.sql("ALTER USER looker SET audit = 'read'")
+    for instance in watched:
+        looker = programs.Client(instance, "looker", "long enough")
+        looker.sql("CALL look(1)")
+        programs.refusal("ACCESS_DENIED", looker.sql, "DROP TABLE looked")
+        wait_for(instance, "denied", user="looker")
+    found = [line for instance in watched for line in lines(instance)]
+    assert [line["user"] for line in found if line.get("table") == "looked"] == ["looker", "looker"]
+    assert [line["user"] for line in found if "looked" in line.get("message", "")] == ["looker", "looker"]
+
+
+@pytest.mark.parametrize("user", ["pico_service", "pico_replication"])
+def test_wrong_passwords_of_service_users_are_noted(watched, user):
+    with pytest.raises(tarantool.error.DatabaseError):
+        login(watched[0], user, "a typo")
+    wait_for(watched[0], "login refused", user=user)
+
+
+def test_delayed_logins_do_not_take_all_message_slots(watched):
+    first, _ = watched
+    programs.user(first, "forgetful")
+    request = msgpack.packb({0: 7, 1: 1}) + msgpack.packb({0x23: "forgetful", 0x21: ["chap-sha1", "x" * 20]})
+    free, delayed, surplus = 5, 32, 63
+    with socket.create_connection((first.host, first.port), 30) as client:
+        client.recv(128, socket.MSG_WAITALL)
+        client.sendall((msgpack.packb(len(request)) + request) * (free + delayed + surplus))
+        answers = b""
+        while answers.count(b"too many log-ins") < surplus:
+            answers += (part := client.recv(65536))
+            assert part
+
+
+def test_lines_that_wait_are_bounded_by_their_bytes(workshop):
+    pipe = workshop.folder / "pipe"
+    os.mkfifo(pipe)
+    (instance,) = workshop.cluster(1, audit=str(pipe)).start().wait_balanced()
+    talker = programs.user(instance, "talker")
+    instance.sql("ALTER USER talker SET audit = 'read,write'")
+    for _ in range(80):
+        programs.refusal("LIMIT_EXCEEDED", talker.sql, "x" * (2**20 + 1))
+    lost = []
+
+    def read():
+        with open(pipe) as reader:
+            lost.append(next(line["lost"] for line in map(json.loads, reader) if "lost" in line))
+
+    threading.Thread(target=read, daemon=True).start()
+    wait_until(lambda: talker.sql("SELECT 1") and lost, "a line that counts the lost ones")
+    assert lost[0] >= 16

@@ -353,8 +353,9 @@ def test_expressions_of_bodies_are_judged_too(bank):
     admin.sql("CREATE VIEW report AS SELECT tax(1) AS t")
     admin.sql("GRANT SELECT ON report TO curious")
     assert sql(curious, "SELECT * FROM report") == [[1]]
-    sql(curious, "DROP FUNCTION tax")
-    sql(curious, "CREATE FUNCTION tax(x INT) RETURNS INT LANGUAGE sql AS 'SELECT 1'")
+    with pytest.raises(tarantool.error.DatabaseError, match="report"):
+        sql(curious, "DROP FUNCTION tax")
+    sql(curious, "CREATE OR REPLACE FUNCTION tax(x INT) RETURNS INT LANGUAGE sql AS 'SELECT 1'")
     admin.sql("DROP VIEW report")
     admin.sql("DROP OWNED BY curious")
     admin.sql("DROP USER curious")

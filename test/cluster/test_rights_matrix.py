@@ -179,3 +179,160 @@ def test_programs_take_execute_and_tasks_are_their_submitters(matrix, function):
             assert seen["state"] == "cancelled" and "args" not in seen
         else:
             matrix.check(function, arguments, set() if function == "task.cancel" else {"member"}, [instance])
+
+
+SECRET = "classified"
+# Names of a table `wages`, and names that mean no table.
+SPELLINGS = ["wages", "WAGES", '"wages"', "public.wages", '"public"."wages"', "PUBLIC . /* */ Wages"]
+MISSPELLINGS = ["hr.wages", '"PUBLIC".wages', "information_schema.wages", '"pico$whole".wages', "db.public.wages"]
+BY_KEY = "SELECT note FROM {} WHERE id = 1"
+INTO = "DECLARE v TEXT; BEGIN SELECT note INTO v FROM {} WHERE id = 1;"
+# Statements that show the secret to a user who may read it, in an answer or in an error. Each user owns a table `mine`,
+# and all names that begin with this word get the user's name.
+READS = {
+    "by key": [BY_KEY],
+    "scan": ["SELECT max(note) FROM {}"],
+    "subquery": [f"SELECT ({BY_KEY})"],
+    "lateral": ["SELECT note FROM mine, LATERAL (SELECT note FROM {} w WHERE w.id = mine.id) x"],
+    "with of another name": ["WITH w AS (SELECT * FROM {}) SELECT note FROM w"],
+    "with of the same name": ["WITH wages AS (SELECT * FROM {}) SELECT note FROM wages"],
+    "with out of scope": [f"SELECT ({BY_KEY}) FROM (WITH wages AS (SELECT 1 AS n) SELECT n FROM wages) x"],
+    "explain": ["EXPLAIN SELECT (SELECT CAST(note AS INT) FROM {})"],
+    "insert": ["INSERT INTO mine SELECT id, note FROM {} ON CONFLICT DO REPLACE", "SELECT v FROM mine"],
+    "upsert": [f"INSERT INTO mine VALUES (1, '') ON CONFLICT (id) DO UPDATE SET v = ({BY_KEY}) RETURNING v"],
+    "update": ["UPDATE mine SET v = w.note FROM {} w RETURNING v"],
+    "returning": [f"UPDATE mine SET v = '' RETURNING ({BY_KEY})"],
+    "delete": ["DELETE FROM mine USING {} w WHERE CAST(w.note AS INT) = 1"],
+    "create table as": ["CREATE TABLE mine_copy AS SELECT note FROM {}", "SELECT * FROM mine_copy"],
+    "transaction": [f"BEGIN; {BY_KEY}; COMMIT"],
+    "view": ["CREATE VIEW mine_view AS SELECT note FROM {}", "SELECT * FROM mine_view"],
+    "function": [f"CREATE FUNCTION mine_f() RETURNS TEXT LANGUAGE sql AS $$ {BY_KEY} $$", "SELECT mine_f()"],
+    "definer function": [
+        f"CREATE FUNCTION mine_f() RETURNS TABLE (n TEXT) LANGUAGE sql SECURITY DEFINER AS $$ {BY_KEY} $$",
+        "SELECT * FROM mine_f()",
+    ],
+    "block": [f"DO $$ {INTO} RAISE EXCEPTION '%', v; END $$"],
+    "block that writes": [f"DO $$ {INTO} UPDATE mine SET v = '' WHERE id = 1; RAISE EXCEPTION '%', v; END $$"],
+    "expression of a block": [f"DO $$ BEGIN RAISE EXCEPTION '%', ({BY_KEY}); END $$"],
+    "procedure": [
+        f"CREATE PROCEDURE mine_p() LANGUAGE plpgsql SECURITY DEFINER AS $$ {INTO} RAISE EXCEPTION '%', v; END $$",
+        "CALL mine_p()",
+    ],
+    "argument": [
+        "CREATE PROCEDURE mine_p(t TEXT) LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION '%', t; END $$",
+        f"CALL mine_p(({BY_KEY}))",
+    ],
+    "task": [
+        f"CREATE PROCEDURE mine_p() LANGUAGE plpgsql AS $$ {INTO} RAISE EXCEPTION '%', v; END $$",
+        {"task": "mine_p", "table": "wages", "key": 1, "attempts": 1},
+    ],
+}
+# A transaction takes statements by key only with the plain name of a table.
+ONLY_PLAIN = {"transaction"}
+WRITES = [
+    "INSERT INTO {} VALUES (2, 'x')",
+    "UPDATE {} SET note = 'x'",
+    "DELETE FROM {} WHERE id = 1",
+    "WITH wages AS (SELECT 1 AS id) DELETE FROM {}",
+    "BEGIN; UPDATE {} SET note = 'x' WHERE id = 1; COMMIT",
+    "DO $$ BEGIN IF true THEN DELETE FROM {} WHERE id = 1; END IF; END $$",
+    "TRUNCATE {}",
+    "DROP TABLE {}",
+]
+
+
+class Names:
+    """A table `wages` that `allowed` may read. `refused` reads only a view of its keys."""
+
+    def __init__(self, cluster):
+        self.admin = cluster[0]
+        self.admin.sql("CREATE TABLE wages (id INT PRIMARY KEY, note TEXT); CREATE VIEW ids AS SELECT id FROM wages")
+        self.admin.sql("INSERT INTO wages VALUES (1, ?)", SECRET)
+        self.users = {}
+        for name, readable in [("allowed", "wages"), ("refused", "ids")]:
+            programs.user(self.admin, name, CREATE, f"SELECT ON {readable}")
+            self.users[name] = programs.Client(cluster[1], name, "long enough")
+            self.see(name, ["CREATE TABLE mine (id INT PRIMARY KEY, v TEXT)", "INSERT INTO mine VALUES (1, '')"])
+
+    def see(self, user, steps):
+        """All that a user gets from the steps, up to the first error, and the code of that."""
+        seen = []
+        try:
+            for step in steps:
+                if isinstance(step, dict):
+                    seen.append(self.users[user].call("task.run", {**step, "task": f"{user}_p"}, {"timeout": 30}))
+                else:
+                    seen.append(self.users[user].call("sql", step.replace("mine", user)))
+        except tarantool.error.DatabaseError as error:
+            return str([seen, error.args]), error.args[0]
+        return str(seen), None
+
+    def read(self, user, way, name):
+        steps = [step if isinstance(step, dict) else step.format(name) for step in READS[way]]
+        result = self.see(user, steps)
+        if str(steps[0]).startswith("CREATE"):
+            drops = (
+                "DROP VIEW IF EXISTS mine_view; DROP TABLE IF EXISTS mine_copy; DROP ROUTINE IF EXISTS mine_f, mine_p"
+            )
+            assert self.see(user, [drops])[1] is None
+        return result
+
+
+@pytest.fixture(scope="module")
+def names(cluster):
+    return Names(cluster)
+
+
+@pytest.mark.parametrize("way", READS)
+def test_no_name_reads_a_table_without_the_right(names, way):
+    for name in SPELLINGS:
+        seen, _ = names.read("refused", way, name)
+        assert SECRET not in seen and "no right to SELECT" in seen, (name, seen)
+        if "." not in name or way not in ONLY_PLAIN:
+            assert SECRET in names.read("allowed", way, name)[0], name
+    for name, user in itertools.product(MISSPELLINGS, names.users):
+        seen, code = names.read(user, way, name)
+        assert SECRET not in seen and code in (programs.CODES["NO_SUCH_TABLE"], programs.CODES["UNSUPPORTED"]), seen
+
+
+@pytest.mark.parametrize("text", WRITES)
+def test_no_name_writes_a_table_without_the_right(names, text):
+    for name in SPELLINGS + MISSPELLINGS:
+        seen, code = names.see("allowed", [text.format(name)])
+        assert code == ACCESS_DENIED or name in MISSPELLINGS and code, (name, seen)
+    assert names.admin.sql("SELECT * FROM wages") == [[1, SECRET]]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "WITH wages AS (SELECT 'own' AS note) SELECT note FROM wages",
+        "WITH wages AS (SELECT 'own' AS note FROM ids) UPDATE mine SET v = (SELECT note FROM wages) RETURNING v",
+        "WITH wages AS (SELECT 7 AS id, 'own' AS note) SELECT note FROM wages, ids WHERE ids.id = 1",
+    ],
+)
+def test_a_with_hides_a_table_in_all_parts_of_its_statement(names, text):
+    assert names.users["refused"].sql(text.replace("mine", "refused")) == [["own"]]
+
+
+def test_a_with_hides_no_table_from_authorization_alone(names):
+    """Subqueries in RETURNING and DO UPDATE are computed by queries of their own."""
+    shadow = "WITH wages AS (SELECT 'own' AS note FROM ids) "
+    for text in [
+        "UPDATE mine SET v = '' RETURNING (SELECT note FROM wages)",
+        "INSERT INTO mine VALUES (1, '') ON CONFLICT (id) DO UPDATE SET v = (SELECT note FROM wages) RETURNING v",
+    ]:
+        assert SECRET not in names.see("refused", [shadow + text])[0]
+
+
+def test_a_lateral_item_does_not_read_the_changed_table_for_free(names):
+    names.admin.sql("GRANT UPDATE, DELETE ON wages TO refused")
+    try:
+        for text in [
+            "UPDATE wages SET note = '' FROM LATERAL (SELECT CAST(wages.note AS INT) AS n) x",
+            "DELETE FROM wages USING unnest(ARRAY[CAST(note AS INT)]) x",
+            "UPDATE wages SET note = CAST(json_build_array(wages.*) AS TEXT)",
+        ]:
+            assert names.see("refused", [text])[1] == ACCESS_DENIED, text
+    finally:
+        names.admin.sql("REVOKE UPDATE, DELETE ON wages FROM refused")

@@ -91,9 +91,12 @@ def test_they_say_what_is_there(shop):
         "SELECT c.constraint_type, k.column_name FROM information_schema.table_constraints c"
         " JOIN information_schema.key_column_usage k USING (constraint_name) WHERE k.table_name = 'goods' ORDER BY 1, 2"
     ) == [["PRIMARY KEY", "id"], ["UNIQUE", "id"], ["UNIQUE", "name"]]
-    assert one.sql("SELECT grantee, privilege_type, is_grantable FROM information_schema.table_privileges") == [
-        ["readers", "SELECT", "YES"]
-    ]
+    one.sql("GRANT SELECT ON goods TO PUBLIC")
+    assert one.sql(
+        "SELECT grantee, count(*), min(is_grantable) FROM information_schema.table_privileges"
+        " WHERE table_name = 'goods' GROUP BY 1 ORDER BY lower(grantee)"
+    ) == [["admin", 5, "YES"], ["PUBLIC", 1, "NO"], ["readers", 1, "YES"]]
+    one.sql("REVOKE SELECT ON goods FROM PUBLIC")
     assert one.sql("SELECT sum(buckets) = (SELECT bucket_count FROM _pico_tier) FROM _pico_replicaset") == [[True]]
     assert len(one.sql("SELECT i.name FROM _pico_instance i JOIN _pico_replicaset r ON r.master = i.name")) == 2
 

@@ -1,5 +1,8 @@
 """Users, roles and rights: who may do what is the same on every instance, from the answer on."""
 
+import base64
+import hashlib
+import hmac
 import itertools
 import re
 import time
@@ -160,6 +163,19 @@ def test_passwords_change_everywhere_and_are_written_nowhere(shop):
         for file in instance.folder.rglob("*"):
             content = file.read_bytes() if file.is_file() else b""
             assert b"the first secret" not in content and b"the third secret" not in content, file
+
+
+def test_the_prompt_makes_the_verifier_of_rfc_5802(shop):
+    """Of the prepared password, and also for the one salt in sixteen that has a zero byte."""
+    for _ in range(300):
+        made = shop[0].eval("return require('picodata.password').verifier(...)", "gru\u0308ne Wiese")[0]
+        salt, stored = map(base64.b64decode, re.search(r"4096:([^$]+)\$([^:]+):", made).groups())
+        salted = hashlib.pbkdf2_hmac("sha256", "gr\u00fcne Wiese".encode(), salt, 4096)
+        assert hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest() == stored
+        if 0 in salt[:-1]:
+            break
+    shop[0].sql("CREATE USER prompted PASSWORD ?", made)
+    assert sql(login(shop[0], "prompted", "gru\u0308ne Wiese"), "SELECT 1") == [[1]]
 
 
 def test_users_made_by_hand_stay_until_they_are_adopted(shop):

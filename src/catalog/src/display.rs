@@ -1,7 +1,7 @@
 //! Operations in words, for logs and tests.
 
 use crate::op::Op;
-use model::SchemaChange;
+use model::{Alteration, SchemaChange};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -65,15 +65,39 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::CreateIndex { table, index } => format!("create index {} on {table}", index.name),
         SchemaChange::DropIndex { table, index } => format!("drop index {index} on {table}"),
         SchemaChange::Truncate { table } => format!("truncate {table}"),
-        SchemaChange::AlterTable { table, .. } => format!("alter table {table}"),
+        SchemaChange::AlterTable { table, alteration } => format!("alter table {table} {}", altered(alteration)),
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
         SchemaChange::DropSequence { name } => format!("drop sequence {name}"),
         SchemaChange::CreateRoutine { routine, .. } => format!("create {} {}", routine.kind, routine.name),
-        SchemaChange::RenameRoutine { name, to } => format!("rename procedure {name} to {to}"),
-        SchemaChange::DropRoutine { name } => format!("drop procedure {name}"),
+        SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
+        SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Batch { changes, .. } => changes.iter().map(describe).collect::<Vec<_>>().join("; "),
+    }
+}
+
+/// Without constants: defaults and conditions may hold users' data.
+fn altered(alteration: &Alteration) -> String {
+    match alteration {
+        Alteration::AddColumn { column } => format!("add column {} {}", column.name, column.ty),
+        Alteration::DropColumn { column } => format!("drop column {column}"),
+        Alteration::RenameColumn { from, to, .. } => format!("rename column {from} to {to}"),
+        Alteration::RenameTable { to } => format!("rename to {to}"),
+        Alteration::SetDefault { column, default: None, generated: None } => format!("alter {column} drop default"),
+        Alteration::SetDefault { column, .. } => format!("alter {column} set default"),
+        Alteration::SetNotNull { column } => format!("alter {column} set not null"),
+        Alteration::DropNotNull { column } => format!("alter {column} drop not null"),
+        Alteration::AddCheck { check } => format!("add check {}", check.name),
+        Alteration::DropCheck { name } => format!("drop check {name}"),
+        Alteration::SetDurability { durability } => format!("set durability {durability:?}").to_lowercase(),
+        Alteration::SetType { column, ty } | Alteration::Convert { column, ty, .. } => {
+            format!("alter {column} type {ty}")
+        }
+        Alteration::AddPrimaryKey { columns, .. } => format!("add primary key ({})", columns.join(", ")),
+        Alteration::RenameIndex { from, to } => format!("rename index {from} to {to}"),
+        Alteration::SetComment { column: Some(column), .. } => format!("comment on column {column}"),
+        Alteration::SetComment { column: None, .. } => "comment".into(),
     }
 }
 

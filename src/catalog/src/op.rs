@@ -270,6 +270,7 @@ impl Op {
             Op::Programs(ProgramChange::PauseSchedule { .. }) => FORMAT_7,
             Op::Programs(_) => PROGRAMS,
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
+            Op::ChangeAccess { change, .. } if change.needs_format_7() => FORMAT_7,
             Op::ChangeAccess { .. } => ACCESS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
             Op::SchemaPrepare { change, .. } if change.is_batch() => BATCHES,

@@ -4,6 +4,7 @@ use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use model::error::missing;
+use model::routine::Parameter;
 use model::{Code, Error, Result, Routine, RoutineId, SchemaChange};
 
 pub const ROUTINES_MAX: usize = 10_000;
@@ -55,6 +56,29 @@ impl Schema {
         }
     }
 
+    /// Checks that a change takes no function from under a view. From format 7 on.
+    ///
+    /// Errors: `InUse`; `NoSuchFunction` for a new view whose function is gone.
+    pub(crate) fn check_functions_of_views(&self, change: &SchemaChange) -> Result<()> {
+        let (name, what) = match change {
+            SchemaChange::CreateView { view, .. } => {
+                return view.calls.iter().try_for_each(|name| self.routine(name).map(drop));
+            }
+            SchemaChange::DropRoutine { name } => (name, "be dropped"),
+            SchemaChange::RenameRoutine { name, .. } => (name, "be renamed"),
+            SchemaChange::CreateRoutine { routine, replace: true }
+                if self.routines.get(&routine.name).is_some_and(|known| !serves_calls_of(routine, known)) =>
+            {
+                (&routine.name, "change its parameters or its result type")
+            }
+            _ => return Ok(()),
+        };
+        let caller = self.views.values().find(|view| view.calls.contains(name));
+        let Some(view) = caller.filter(|_| self.routines.contains_key(name)) else { return Ok(()) };
+        let message = format!("function \"{name}\" can not {what}: view \"{}\" calls it", view.name);
+        Err(Error::new(Code::InUse, message).with_hint("drop the view first"))
+    }
+
     /// The number of a new routine.
     fn room_for_routine(&self) -> Result<RoutineId> {
         if self.routines.len() >= ROUTINES_MAX {
@@ -86,6 +110,16 @@ impl Schema {
         }
         None
     }
+}
+
+/// Whether every call of `old` is a call of `new` too, with a result of the same type.
+fn serves_calls_of(new: &Routine, old: &Routine) -> bool {
+    let keeps =
+        |(old, new): (&Parameter, &Parameter)| old.ty == new.ty && (old.default.is_none() || new.default.is_some());
+    let added = new.parameters.get(old.parameters.len()..);
+    new.returns == old.returns
+        && old.parameters.iter().zip(&new.parameters).all(keeps)
+        && added.is_some_and(|added| added.iter().all(|parameter| parameter.default.is_some()))
 }
 
 fn exists(known: &Routine) -> Error {

@@ -268,6 +268,9 @@ impl State {
     /// Checks a change against the schema and fills in the ids.
     pub(crate) fn complete(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
         self.schema.check_fresh(change)?;
+        if self.format >= crate::op::FORMAT_7 {
+            self.schema.check_functions_of_views(change)?;
+        }
         match change {
             SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "a batch within a batch")),
             SchemaChange::CreateTable { table } => {

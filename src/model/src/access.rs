@@ -51,7 +51,7 @@ impl Rights {
     pub const USAGE: Rights = Rights(1 << 5);
     /// To make things in a schema.
     pub const CREATE: Rights = Rights(1 << 6);
-    /// To log in to a database, which every user may.
+    /// To log in to the database.
     pub const CONNECT: Rights = Rights(1 << 7);
     /// To call a procedure or a function.
     pub const EXECUTE: Rights = Rights(1 << 8);
@@ -102,6 +102,9 @@ impl Rights {
 
 impl fmt::Display for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Rights::ALL {
+            return f.write_str("ALL");
+        }
         let names = Self::NAMES.into_iter().filter(|(right, _)| self.has(*right)).map(|(_, name)| name);
         f.write_str(&names.collect::<Vec<_>>().join(", "))
     }
@@ -116,6 +119,13 @@ pub struct Verifier {
     pub scram_sha_256: Option<String>,
 }
 
+impl Verifier {
+    /// Whether no password fits: what PASSWORD NULL leaves.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// What rights are granted on, as a statement names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
@@ -128,8 +138,14 @@ pub enum Target {
     AllTables,
     /// All sequences that are there.
     AllSequences,
-    /// All procedures and functions that are there.
+    /// All procedures and functions that are there; from format 7 on also those of deployed roles.
     AllRoutines,
+    /// All functions in SQL that are there.
+    AllFunctions,
+    /// All procedures that are there.
+    AllProcedures,
+    /// All functions and tasks of a deployed role, those of its later versions too.
+    AllOfRole(String),
     /// The schema `public`, the only one.
     Schema,
     /// The database, which is the cluster.
@@ -144,7 +160,11 @@ impl Target {
                 Rights::SELECT.with(Rights::INSERT).with(Rights::UPDATE).with(Rights::DELETE).with(Rights::TRUNCATE)
             }
             Target::Sequence(_) | Target::AllSequences => Rights::USAGE.with(Rights::SELECT).with(Rights::UPDATE),
-            Target::Routine(_) | Target::AllRoutines => Rights::EXECUTE,
+            Target::Routine(_)
+            | Target::AllRoutines
+            | Target::AllFunctions
+            | Target::AllProcedures
+            | Target::AllOfRole(_) => Rights::EXECUTE,
             Target::Schema => Rights::CREATE.with(Rights::USAGE),
             Target::Database => Rights::CONNECT,
         }
@@ -160,6 +180,9 @@ impl fmt::Display for Target {
             Target::AllTables => f.write_str("all tables"),
             Target::AllSequences => f.write_str("all sequences"),
             Target::AllRoutines => f.write_str("all routines"),
+            Target::AllFunctions => f.write_str("all functions"),
+            Target::AllProcedures => f.write_str("all procedures"),
+            Target::AllOfRole(role) => write!(f, "all functions in role \"{role}\""),
             Target::Schema => f.write_str("schema public"),
             Target::Database => f.write_str("the database"),
         }
@@ -211,8 +234,8 @@ pub enum AccessChange {
     AlterRole {
         name: String,
         can_log_in: Option<bool>,
-        /// `Some(None)` takes the password away.
-        verifier: Option<Option<Verifier>>,
+        /// None keeps the password, and an empty verifier takes it away.
+        verifier: Option<Verifier>,
     },
     SetAudit {
         name: String,
@@ -298,12 +321,22 @@ impl AccessChange {
         )
     }
 
+    /// Whether the change names a target that came with format 7.
+    pub fn needs_format_7(&self) -> bool {
+        let (AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. }) = self else { return false };
+        on.iter().any(|on| matches!(on, Target::AllFunctions | Target::AllProcedures | Target::AllOfRole(_)))
+    }
+
     /// The change in words, without anything secret.
     pub fn describe(&self) -> String {
         let option = |is_with: bool, what: &str| if is_with { what.to_owned() } else { String::new() };
         match self {
-            AccessChange::CreateRole { name, .. } => format!("create role {name}"),
-            AccessChange::AlterRole { name, .. } => format!("alter role {name}"),
+            AccessChange::CreateRole { name, can_log_in, verifier, .. } => {
+                format!("create role {name}{}", login_options(Some(*can_log_in), verifier.as_ref()))
+            }
+            AccessChange::AlterRole { name, can_log_in, verifier } => {
+                format!("alter role {name}{}", login_options(*can_log_in, verifier.as_ref()))
+            }
             AccessChange::SetAudit { name, audited } => format!("alter role {name} set audit '{audited}'"),
             AccessChange::RenameRole { name, to } => format!("rename role {name} to {to}"),
             AccessChange::DropRoles { names, .. } => format!("drop role {}", names.join(", ")),
@@ -311,23 +344,34 @@ impl AccessChange {
                 let option = option(*grantable, " with grant option");
                 format!("grant {rights} on {} to {}{option}", targets(on), to.join(", "))
             }
-            AccessChange::Revoke { rights, on, from, option_only, .. } => {
-                let option = option(*option_only, "grant option for ");
-                format!("revoke {option}{rights} on {} from {}", targets(on), from.join(", "))
+            AccessChange::Revoke { rights, on, from, option_only, cascade } => {
+                let (option, cascade) = (option(*option_only, "grant option for "), option(*cascade, " cascade"));
+                format!("revoke {option}{rights} on {} from {}{cascade}", targets(on), from.join(", "))
             }
             AccessChange::GrantRoles { roles, to, grantable } => {
                 let option = option(*grantable, " with admin option");
                 format!("grant {} to {}{option}", roles.join(", "), to.join(", "))
             }
-            AccessChange::RevokeRoles { roles, from, option_only, .. } => {
-                let option = option(*option_only, "admin option for ");
-                format!("revoke {option}{} from {}", roles.join(", "), from.join(", "))
+            AccessChange::RevokeRoles { roles, from, option_only, cascade } => {
+                let (option, cascade) = (option(*option_only, "admin option for "), option(*cascade, " cascade"));
+                format!("revoke {option}{} from {}{cascade}", roles.join(", "), from.join(", "))
             }
             AccessChange::SetOwner { of, to } => format!("{of} is owned by {to}"),
             AccessChange::ReassignOwned { from, to } => format!("what {} owned is {to}'s", from.join(", ")),
             AccessChange::RevokeAll { from } => format!("revoke all from {}", from.join(", ")),
         }
     }
+}
+
+fn login_options(can_log_in: Option<bool>, verifier: Option<&Verifier>) -> String {
+    let login = can_log_in.map_or("", |can_log_in| if can_log_in { " login" } else { " nologin" });
+    let password = match verifier {
+        None => "",
+        Some(verifier) if verifier.is_empty() => " password null",
+        Some(verifier) if verifier.chap_sha1.is_none() => " password ... using scram-sha-256",
+        Some(_) => " password ...",
+    };
+    format!("{login}{password}")
 }
 
 fn targets(on: &[Target]) -> String {

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// How deep views may read one another.
 pub const VIEW_DEPTH_MAX: usize = 16;
+/// Changes in one batch: all of them are applied in one turn of the tx thread.
+pub const BATCH_CHANGES_MAX: usize = 1_000;
 
 /// One change of the schema. Ids and versions are the catalog's to give: what a caller puts there is ignored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -28,6 +28,9 @@ pub type SystemColumns = &'static [(&'static str, ColumnType)];
 /// Rows of a system table, for which other instances may have to be asked.
 pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
 
+/// Computes the rights that a statement needs, with its names resolved in the given schema.
+pub type NeedsIn<'a> = &'a dyn Fn(&dyn Schema) -> Result<Vec<Need>>;
+
 /// One version of the schema and of the placement of data. It does not change while a statement holds it.
 pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The catalog version; plans are cached under it.
@@ -61,9 +64,13 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         Err(for_queries_only())
     }
     /// Errors: `AccessDenied` when who asks lacks a right in this schema.
-    fn judge(&self, _needs: &[Need]) -> Result<()> {
-        Ok(())
-    }
+    fn judge(&self, needs: &[Need]) -> Result<()>;
+    /// Errors: `AccessDenied` when the object exists and the user does not own it.
+    fn require_ownership(&self, of: &Target) -> Result<()>;
+    /// Tries a change of rights as the user, without making it.
+    ///
+    /// Errors: what the change would be refused with.
+    fn check_access_change(&self, change: &AccessChange) -> Result<()>;
     /// Whether there are views at all.
     fn has_views(&self) -> bool {
         false
@@ -103,17 +110,11 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         Vec::new()
     }
     /// The name of the role that owns a routine.
-    fn owner_of_routine(&self, _name: &str) -> String {
-        "admin".into()
-    }
+    fn owner_of_routine(&self, name: &str) -> String;
     /// What a role owns.
-    fn owned_by(&self, _role: &str) -> Vec<Target> {
-        Vec::new()
-    }
+    fn owned_by(&self, role: &str) -> Vec<Target>;
     /// Characters that a password has to have.
-    fn password_length_min(&self) -> usize {
-        0
-    }
+    fn password_length_min(&self) -> usize;
     /// About how many rows the table has in the whole cluster.
     fn row_count(&self, table: TableId) -> Option<u64>;
 }
@@ -317,6 +318,7 @@ pub struct Operation {
     pub bytes: Vec<u8>,
 }
 
+/// The cluster as one user reaches it. The methods about rights have no defaults: each implementation decides itself.
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
     fn schema(&self) -> Arc<dyn Schema>;
@@ -327,36 +329,31 @@ pub trait Cluster: Send + Sync + 'static {
     }
 
     /// The name of the user who asks.
-    fn user(&self) -> String {
-        "admin".into()
-    }
+    fn user(&self) -> String;
 
-    /// Whether who asks may do everything.
-    fn is_admin(&self) -> bool {
-        true
-    }
+    /// Whether the user may do everything.
+    fn is_admin(&self) -> bool;
 
-    /// Lets a statement begin that needs these rights. Its schema is the one that they were judged by, until the next
-    /// statement is let in.
+    /// Authorizes a statement. Its names are resolved, its rights are checked and it runs in one version of the schema,
+    /// which `schema` returns until the next statement is admitted. It may use only the tables that its needs resolve to.
     ///
     /// Errors: `AccessDenied`, and `NoSuchTable` for what it names and is not there.
-    fn admit(&self, _needs: Vec<Need>) -> Result<()> {
-        Ok(())
-    }
+    fn admit(&self, needs: NeedsIn<'_>) -> Result<()>;
 
-    /// Whether who asks has a right besides.
+    /// Authorizes more for the running statement.
     ///
     /// Errors: as `admit`.
-    fn judge(&self, _needs: &[Need]) -> Result<()> {
-        Ok(())
-    }
+    fn judge(&self, needs: &[Need]) -> Result<()>;
+
+    /// Checks the tables that a plan scans against those that the statement was authorized for.
+    ///
+    /// Errors: `AccessDenied`.
+    fn check_scans(&self, tables: &[TableId]) -> Result<()>;
 
     /// The same cluster, asked by a role; None when that makes no difference.
     ///
     /// Errors: `AccessDenied` when there is no such role any more.
-    fn asked_by(&self, _role: &str) -> Result<Option<Arc<dyn Cluster>>> {
-        Ok(None)
-    }
+    fn asked_by(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>>;
 
     /// Runs a procedure's script where its rows are, as one transaction there. Returns its answer. The number is that
     /// of the definitions it was compiled for.
@@ -379,11 +376,6 @@ pub trait Cluster: Send + Sync + 'static {
     /// Errors: `Syntax` when a body in Lua does not compile.
     async fn check_lua(&self, _routine: &Arc<Routine>) -> Result<()> {
         Err(for_queries_only())
-    }
-
-    /// Errors: `AccessDenied` when who asks does not own something that is there.
-    fn require_ownership(&self, _of: &Target) -> Result<()> {
-        Ok(())
     }
 
     /// Gives a row a key on another bucket, as the function `move_row` has it, to its end even when nobody waits for

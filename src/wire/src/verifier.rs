@@ -16,9 +16,12 @@ const CHAP: &str = "chap-sha1";
 /// Both verifiers of a password. Takes milliseconds: not for the tx thread.
 ///
 /// Errors: `Internal`, which no password causes.
-pub fn of_password(password: &str, salt: &[u8; SALT_BYTES]) -> Result<Verifier> {
+pub fn of_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Verifier> {
     let broken = |_| Error::internal("HMAC refuses a key");
-    let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password.as_bytes(), salt, ROUNDS);
+    // As in PostgreSQL, a password that is no UTF-8, or that SASLprep (RFC 4013) refuses, counts byte for byte.
+    let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
+    let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
+    let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared, salt, ROUNDS);
     let keyed = |text: &str| {
         let mac = Hmac::<Sha256>::new_from_slice(&salted).map_err(broken)?;
         Ok(mac.chain_update(text).finalize().into_bytes())
@@ -33,9 +36,15 @@ pub fn of_password(password: &str, salt: &[u8; SALT_BYTES]) -> Result<Verifier> 
 }
 
 /// Tarantool's own: `base64(sha1(sha1(password)))`.
-pub fn chap_sha1(password: &str) -> String {
+pub fn chap_sha1(password: impl AsRef<[u8]>) -> String {
     use sha1::Digest;
     BASE64_STANDARD.encode(Sha1::digest(Sha1::digest(password)))
+}
+
+/// The text that `ready_made` reads.
+pub fn written(verifier: &Verifier) -> String {
+    let chap = verifier.chap_sha1.iter().map(|hash| format!("{CHAP}${hash}"));
+    chap.chain(verifier.scram_sha_256.clone()).collect::<Vec<_>>().join(",")
 }
 
 /// A verifier that somebody has made already: `chap-sha1$<hash>`, `SCRAM-SHA-256$...`, or both with a comma between them.
@@ -87,7 +96,7 @@ mod tests {
     #[test]
     fn verifiers_are_those_of_the_servers() {
         let salt = [87, 109, 163, 106, 21, 188, 77, 226, 66, 235, 197, 138, 116, 32, 31, 187];
-        let verifier = of_password("pencil", &salt).unwrap();
+        let verifier = of_password(b"pencil", &salt).unwrap();
         assert_eq!(verifier.chap_sha1.as_deref(), Some("dhS+WGNsgQqdiXClCzsqeEUEE+Q="));
         assert_eq!(
             verifier.scram_sha_256.as_deref(),
@@ -95,9 +104,18 @@ mod tests {
                 "SCRAM-SHA-256$4096:V22jahW8TeJC68WKdCAfuw==$nnl7GzzsNwKKH1f4vFNxJKKrV+eY313OQQrIVCcdMs8=:xrOkVv9WyMmjRFfjuDR+wYaHaj0vWocxgxOSQhJ0O6Q="
             )
         );
-        let both =
-            format!("chap-sha1${},{}", verifier.chap_sha1.clone().unwrap(), verifier.scram_sha_256.clone().unwrap());
-        assert_eq!(ready_made(&both).unwrap(), Some(verifier));
+        assert_eq!(ready_made(&written(&verifier)).unwrap(), Some(verifier));
+    }
+
+    #[test]
+    fn scram_takes_the_prepared_password_and_tarantool_the_typed_one() {
+        let of = |password: &str| of_password(password.as_bytes(), &[0; SALT_BYTES]).unwrap();
+        for (typed, prepared) in [("gru\u{308}n", "gr\u{fc}n"), ("a\u{a0}b", "a b"), ("\u{ff21}\u{ad}b", "Ab")] {
+            assert_eq!(of(typed).scram_sha_256, of(prepared).scram_sha_256, "{typed}");
+            assert_ne!(of(typed).chap_sha1, of(prepared).chap_sha1, "{typed}");
+        }
+        // A control character is prohibited, so nothing of this password is prepared.
+        assert_ne!(of("\u{7}\u{a0}").scram_sha_256, of("\u{7} ").scram_sha_256);
     }
 
     #[test]

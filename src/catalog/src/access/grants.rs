@@ -1,9 +1,11 @@
 //! Rights on objects: granted, passed on, taken back; and owners.
 
-use super::{Access, Held, Identity, Object, Role, may_own};
+use super::{Access, Held, Identity, Object, Role, granted_by_another, may_own};
+use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC};
+use model::routine::RoutineKind;
 use model::{Code, Error, Result, Rights, RoleId, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,49 +17,78 @@ impl Held {
 }
 
 /// An object with the rights that a statement is about.
-type Aim = (Object, Rights, Target);
+struct Aim {
+    object: Object,
+    rights: Rights,
+    target: Target,
+    /// The statement says ALL, so a role that may pass on only some of the rights does that much.
+    is_partial: bool,
+}
 
 impl State {
-    /// The objects that a statement names. The database has none: every right on it is everybody's who can log in.
+    /// The objects that a statement names.
     ///
     /// Errors: `NoSuchTable`, `InvalidStatement` for rights that do not fit.
-    fn aims(&self, rights: Rights, on: &[Target]) -> Result<Vec<Aim>> {
+    fn aims(&self, by: &Identity, (named, on): (Rights, &[Target]), is_revoke: bool) -> Result<Vec<Aim>> {
         let mut aims = Vec::new();
         for target in on {
             // ALL is all that there are.
-            let rights = if rights == Rights::ALL { target.rights() } else { rights };
+            let rights = if named == Rights::ALL { target.rights() } else { named };
             let unfit = rights.without(target.rights());
             if !unfit.is_empty() {
                 let message = format!("there is no right to {unfit} on {target}");
                 let hint = format!("there are: {}", target.rights());
                 return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
             }
-            let table = |name: &String| Target::Table(name.clone());
-            let all: Vec<Target> = match target {
-                Target::Database => continue,
-                Target::AllTables => self
-                    .schema
-                    .public_tables()
-                    .map(|table| &table.name)
-                    .chain(self.schema.views.keys())
-                    .map(table)
-                    .collect(),
-                Target::AllRoutines => self.schema.routines.keys().cloned().map(Target::Routine).collect(),
-                Target::AllSequences => self.sequences.named.keys().cloned().map(Target::Sequence).collect(),
-                one => vec![one.clone()],
-            };
-            for target in all {
-                aims.push((self.object(&target)?, rights, target));
+            let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
+            for target in self.single_targets(by, target, is_revoke)? {
+                aims.push(Aim { object: self.object(&target)?, rights, target, is_partial });
             }
         }
         Ok(aims)
+    }
+
+    /// The single objects that a target stands for. Grants on a deployed role and on its functions overlap, so REVOKE
+    /// of all of them takes both kinds.
+    ///
+    /// Errors: `NoSuchRole`.
+    fn single_targets(&self, by: &Identity, target: &Target, is_revoke: bool) -> Result<Vec<Target>> {
+        let routines = |kind: Option<RoutineKind>| {
+            let routines = self.schema.routines.values().filter(move |one| kind.is_none_or(|kind| one.kind == kind));
+            routines.map(|routine| Target::Routine(routine.name.clone()))
+        };
+        // The functions of deployed roles belong to admin: others' statements about "all" leave them out.
+        let with_programs = self.format >= FORMAT_7 && by.is_admin();
+        Ok(match target {
+            Target::Database if self.format < FORMAT_7 => Vec::new(),
+            Target::AllTables => {
+                let names = self.schema.public_tables().map(|table| &table.name).chain(self.schema.views.keys());
+                names.cloned().map(Target::Table).collect()
+            }
+            Target::AllSequences => self.sequences.named.keys().cloned().map(Target::Sequence).collect(),
+            Target::AllFunctions => routines(Some(RoutineKind::Function)).collect(),
+            Target::AllProcedures => routines(Some(RoutineKind::Procedure)).collect(),
+            Target::AllRoutines => {
+                let mut all: Vec<Target> = routines(None).collect();
+                for role in self.programs.roles.values().filter(|_| with_programs) {
+                    all.extend(role.exported.iter().cloned().map(Target::Routine));
+                    all.extend(is_revoke.then(|| Target::AllOfRole(role.name.clone())));
+                }
+                all
+            }
+            Target::AllOfRole(role) if is_revoke && with_programs => {
+                let functions = self.programs.role(role)?.exported.iter().cloned().map(Target::Routine);
+                functions.chain([target.clone()]).collect()
+            }
+            one => vec![one.clone()],
+        })
     }
 
     pub(super) fn grant(
         &self,
         access: &mut Access,
         by: &Identity,
-        (rights, on): (Rights, &[Target]),
+        what: (Rights, &[Target]),
         to: &[String],
         grantable: bool,
     ) -> Result<()> {
@@ -66,12 +97,17 @@ impl State {
             let message = "what everybody has can not be granted WITH GRANT OPTION";
             return Err(Error::new(Code::InvalidStatement, message));
         }
-        for (object, rights, target) in self.aims(rights, on)? {
-            let grantor = self.grantor(access, by, (&object, rights, &target))?;
-            let held = Held { rights, grantable: if grantable { rights } else { Rights::NONE } };
-            for grantee in &grantees {
-                if let Some(role) = access.roles.get_mut(grantee) {
-                    role.make_mut().grants.entry(object.clone()).or_default().entry(grantor).or_default().add(held);
+        for aim in self.aims(by, what, false)? {
+            for (grantor, rights) in grantors(access, by, &aim)? {
+                let held = Held { rights, grantable: if grantable { rights } else { Rights::NONE } };
+                for grantee in &grantees {
+                    if let Some(role) = access.roles.get_mut(grantee) {
+                        let grants = role.make_mut().grants.entry(aim.object.clone()).or_default();
+                        grants.entry(grantor).or_default().add(held);
+                    }
+                }
+                if grantees.contains(&PUBLIC) && acts_for_owner(access, by, &aim.object) {
+                    access.withheld = access.withheld.without(rights.and(aim.object.default_rights()));
                 }
             }
         }
@@ -82,53 +118,44 @@ impl State {
         &self,
         access: &mut Access,
         by: &Identity,
-        (rights, on): (Rights, &[Target]),
+        what: (Rights, &[Target]),
         from: &[String],
         (option_only, cascade): (bool, bool),
     ) -> Result<()> {
         let grantees = roles(access, from)?;
-        for (object, rights, target) in self.aims(rights, on)? {
-            let grantor = self.grantor(access, by, (&object, rights, &target))?;
+        for aim in self.aims(by, what, true)? {
+            let own = grantors(access, by, &aim)?;
+            // The owner takes rights back whoever granted them: there is no GRANTED BY to do it otherwise.
+            let takes_all = self.format >= FORMAT_7 && acts_for_owner(access, by, &aim.object);
+            if takes_all && !option_only && grantees.contains(&PUBLIC) {
+                access.withheld = access.withheld.with(aim.rights.and(aim.object.default_rights()));
+            }
             let mut lost = Rights::NONE;
             for grantee in &grantees {
                 let Some(role) = access.roles.get_mut(grantee) else { continue };
-                let Some(held) = role.grants.get(&object).and_then(|grants| grants.get(&grantor)).copied() else {
-                    continue;
-                };
-                lost = lost.with(held.grantable.and(rights));
-                let left = Held {
-                    rights: if option_only { held.rights } else { held.rights.without(rights) },
-                    grantable: held.grantable.without(rights),
-                };
-                put(role, &object, grantor, left);
+                let (mut has_taken, mut other) = (false, None);
+                for (grantor, held) in role.grants.get(&aim.object).cloned().unwrap_or_default() {
+                    let rights = if takes_all { aim.rights } else { own.get(&grantor).copied().unwrap_or_default() };
+                    let left = Held {
+                        rights: if option_only { held.rights } else { held.rights.without(rights) },
+                        grantable: held.grantable.without(rights),
+                    };
+                    if left != held {
+                        (has_taken, lost) = (true, lost.with(held.grantable.and(rights)));
+                        put(role, &aim.object, grantor, left);
+                    } else if !(if option_only { held.grantable } else { held.rights }).and(aim.rights).is_empty() {
+                        other = Some(grantor);
+                    }
+                }
+                if let Some(other) = other.filter(|_| !has_taken && self.format >= FORMAT_7) {
+                    return Err(granted_by_another(access, &format!("the right on {}", aim.target), *grantee, other));
+                }
             }
             if !lost.is_empty() {
-                prune(access, (&object, lost, &target), cascade)?;
+                prune(access, (&aim.object, lost, &aim.target), cascade)?;
             }
         }
         Ok(())
-    }
-
-    /// Who is written down as the grantor: the owner, for whoever may act for it.
-    ///
-    /// Errors: `AccessDenied`.
-    fn grantor(
-        &self,
-        access: &Access,
-        by: &Identity,
-        (object, rights, target): (&Object, Rights, &Target),
-    ) -> Result<RoleId> {
-        let owner = access.owner(object);
-        if by.is_admin() || by.has(owner) {
-            return Ok(owner);
-        }
-        let may_pass_on = |id: &RoleId| grantable(access, *id, object).has(rights);
-        let found = std::iter::once(&by.role).chain(&by.roles).find(|id| may_pass_on(id)).copied();
-        found.ok_or_else(|| {
-            let name = access.name_of(by.role);
-            let message = format!("user \"{name}\" may not pass on the right to {rights} on {target}");
-            Error::new(Code::AccessDenied, message).with_hint("the owner can grant it WITH GRANT OPTION")
-        })
     }
 
     /// Gives objects to another owner, and with them what the old one granted.
@@ -206,7 +233,9 @@ impl State {
                 None => format!("routine {id}"),
             },
             Object::Program(name) => format!("function \"{name}\""),
+            Object::AllOfRole(role) => Target::AllOfRole(role.clone()).to_string(),
             Object::Schema => "schema public".into(),
+            Object::Database => "the database".into(),
         }
     }
 
@@ -220,7 +249,7 @@ impl State {
                 found.map(|(name, _)| Target::Sequence(name.clone()))
             }
             Object::Routine(id) => self.schema.routine_by_id(*id).map(|routine| Target::Routine(routine.name.clone())),
-            Object::Schema | Object::Program(_) => None,
+            Object::Schema | Object::Database | Object::Program(_) | Object::AllOfRole(_) => None,
         };
         self.access
             .owners
@@ -255,6 +284,34 @@ pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) ->
 
 fn roles(access: &Access, names: &[String]) -> Result<Vec<RoleId>> {
     names.iter().map(|name| access.role(name).map(|role| role.id)).collect()
+}
+
+fn acts_for_owner(access: &Access, by: &Identity, object: &Object) -> bool {
+    by.is_admin() || by.has(access.owner(object))
+}
+
+/// The roles that are recorded as grantors, each with its part of the rights: the owner, for all who act for it.
+///
+/// Errors: `AccessDenied`.
+fn grantors(access: &Access, by: &Identity, aim: &Aim) -> Result<BTreeMap<RoleId, Rights>> {
+    let Aim { object, rights, target, is_partial } = aim;
+    if acts_for_owner(access, by, object) {
+        return Ok(BTreeMap::from([(access.owner(object), *rights)]));
+    }
+    let parts = if *is_partial { rights.each().collect() } else { vec![*rights] };
+    let mut grantors: BTreeMap<RoleId, Rights> = BTreeMap::new();
+    for part in parts {
+        let mut candidates = std::iter::once(&by.role).chain(&by.roles);
+        if let Some(grantor) = candidates.find(|id| grantable(access, **id, object).has(part)) {
+            let known = grantors.entry(*grantor).or_default();
+            *known = known.with(part);
+        }
+    }
+    if grantors.is_empty() {
+        let message = format!("user \"{}\" may not pass on the right to {rights} on {target}", access.name_of(by.role));
+        return Err(Error::new(Code::AccessDenied, message).with_hint("the owner can grant it WITH GRANT OPTION"));
+    }
+    Ok(grantors)
 }
 
 /// What a role itself may pass on.

@@ -4,23 +4,26 @@
 //! is a member of, through any depth; whoever owns something may do everything with it. `admin` may do everything, and
 //! so may its members.
 
+mod authorize;
 mod grants;
 mod roles;
 #[cfg(test)]
 mod tests;
 
 use crate::apply::{Change, Changes};
+use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC, READ_ALL, READY_MADE, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
 use model::routine::Language;
 use model::{
     AccessChange, Alteration, Audited, Code, Error, Generated, Need, Result, Rights, RoleId, Routine, RoutineId,
-    SchemaChange, SequenceId, Table, TableId, Target, Verifier,
+    SchemaChange, SequenceId, TableId, Target, Verifier,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use authorize::Permits;
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 
 /// Something that rights are granted on and that has an owner.
@@ -34,6 +37,21 @@ pub enum Object {
     Routine(RoutineId),
     /// A function or task of a role, such as `shop.total`.
     Program(String),
+    /// All functions and tasks of a deployed role. From format 7 on.
+    AllOfRole(String),
+    /// From format 7 on.
+    Database,
+}
+
+impl Object {
+    /// The rights that everybody has until they are revoked from PUBLIC.
+    fn default_rights(&self) -> Rights {
+        match self {
+            Object::Schema => Rights::USAGE,
+            Object::Database => Rights::CONNECT,
+            _ => Rights::NONE,
+        }
+    }
 }
 
 /// What one grantor gave to one role.
@@ -69,6 +87,9 @@ pub struct Access {
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
     id_last: RoleId,
+    /// Which of CONNECT on the database and USAGE on the schema were revoked from PUBLIC. From format 7 on.
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    withheld: Rights,
 }
 
 impl Default for Access {
@@ -89,6 +110,7 @@ impl Default for Access {
             names: Shared::new(READY_MADE.into_iter().map(|(id, name)| (name.to_owned(), id)).collect()),
             owners: Shared::default(),
             id_last: ROLE_ID_FIRST - ROLE_ID_STEP,
+            withheld: Rights::NONE,
         }
     }
 }
@@ -160,9 +182,20 @@ impl Access {
         if by.is_admin() || by.has(self.owner(object)) {
             return Rights::ALL;
         }
+        let implied = match object {
+            Object::Program(name) => {
+                name.split_once('.').map_or(Rights::NONE, |(role, _)| self.rights(by, &Object::AllOfRole(role.into())))
+            }
+            _ => object.default_rights().without(self.withheld).with(ready_made_rights(by, object)),
+        };
         let held = |role: &RoleId| self.roles.get(role)?.grants.get(object);
         let granted = by.roles.iter().filter_map(held).flat_map(|grants| grants.values());
-        granted.fold(ready_made_rights(by, object), |rights, held| rights.with(held.rights))
+        granted.fold(implied, |rights, held| rights.with(held.rights))
+    }
+
+    /// Whether a user has CONNECT on the database.
+    pub fn may_connect(&self, user: RoleId) -> bool {
+        self.identity(user).is_some_and(|user| self.rights(&user, &Object::Database).has(Rights::CONNECT))
     }
 
     /// The object's owners and grants are forgotten with it.
@@ -204,13 +237,12 @@ impl Access {
 /// What membership in the ready-made roles gives, on what is there and what will be.
 fn ready_made_rights(by: &Identity, object: &Object) -> Rights {
     let mut rights = Rights::NONE;
-    if by.has(READ_ALL) && *object != Object::Schema {
-        rights = rights.with(Rights::SELECT);
+    if by.has(READ_ALL) {
+        rights = rights.with(if *object == Object::Schema { Rights::USAGE } else { Rights::SELECT });
     }
     if by.has(WRITE_ALL) {
         rights = rights.with(match object {
-            Object::Schema => Rights::NONE,
-            Object::Sequence(_) => Rights::USAGE,
+            Object::Schema | Object::Sequence(_) => Rights::USAGE,
             _ => Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE),
         });
     }
@@ -266,99 +298,11 @@ impl State {
             }
             Target::Routine(name) if self.programs.exports(name) => Ok(Object::Program(name.clone())),
             Target::Routine(name) => self.schema.routine(name).map(|routine| Object::Routine(routine.id)),
+            Target::AllOfRole(role) => self.programs.role(role).map(|_| Object::AllOfRole(role.clone())),
             Target::Schema => Ok(Object::Schema),
+            Target::Database => Ok(Object::Database),
             other => Err(Error::internal(format!("{other} is no single object"))),
         }
-    }
-
-    /// Whether a statement may do all that it needs. A view reads with its owner's rights, and so does a
-    /// function that says so.
-    ///
-    /// Errors: `AccessDenied`; `NoSuchTable`, as nothing is known of rights on what is made a moment later.
-    pub fn judge(&self, by: &Identity, needs: &[Need]) -> Result<()> {
-        if by.is_admin() {
-            return Ok(());
-        }
-        needs.iter().try_for_each(|need| self.judge_one(by, need, &mut BTreeSet::new()))
-    }
-
-    /// `seen` are the views and functions that were judged already, for whom.
-    fn judge_one(&self, by: &Identity, need: &Need, seen: &mut BTreeSet<(RoleId, Object)>) -> Result<()> {
-        let object = self.object(&need.on)?;
-        let lacking = need.rights.without(self.access.rights(by, &object));
-        if !lacking.is_empty() {
-            return Err(self.denied(by, lacking, &need.on));
-        }
-        let (needs, is_as_owner) = self.needs_within(&object);
-        let owner = match is_as_owner {
-            true => self.access.identity(self.access.owner(&object)),
-            false => None,
-        };
-        let reads = owner.as_ref().unwrap_or(by);
-        // Admin may read everything, but not those whose views and functions it reads through.
-        if needs.is_empty() || !seen.insert((reads.role, object.clone())) {
-            return Ok(());
-        }
-        needs.iter().try_for_each(|need| {
-            self.judge_one(reads, need, seen).map_err(|error| match is_as_owner {
-                true => {
-                    let what = self.describe(&object);
-                    Error { message: format!("{what} reads with the rights of its owner: {}", error.message), ..error }
-                }
-                false => error,
-            })
-        })
-    }
-
-    /// What a view or a function needs itself, and whether of its owner.
-    fn needs_within(&self, object: &Object) -> (Vec<Need>, bool) {
-        match object {
-            Object::View(name) => {
-                let Some(view) = self.schema.views.get(name) else { return (Vec::new(), true) };
-                let tables = view.uses.iter().map(|name| (Target::Table(name.clone()), Rights::SELECT));
-                let functions = view.calls.iter().map(|name| (Target::Routine(name.clone()), Rights::EXECUTE));
-                (tables.chain(functions).map(|(on, rights)| Need { on, rights }).collect(), true)
-            }
-            Object::Routine(id) => match self.schema.routine_by_id(*id) {
-                Some(routine) => (routine.needs.clone(), routine.as_owner),
-                None => (Vec::new(), false),
-            },
-            _ => (Vec::new(), false),
-        }
-    }
-
-    /// The same for a table that is at hand, whatever it is called by now.
-    ///
-    /// Errors: `AccessDenied`.
-    pub fn judge_table(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
-        table.check_public()?;
-        let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
-        if lacking.is_empty() { Ok(()) } else { Err(self.denied(by, lacking, &Target::Table(table.name.clone()))) }
-    }
-
-    fn denied(&self, by: &Identity, lacking: Rights, on: &Target) -> Error {
-        let name = self.access.name_of(by.role);
-        let message = format!("user \"{name}\" has no right to {lacking} on {on}");
-        let on = match on {
-            Target::Table(name) => quoted(name),
-            Target::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
-            Target::Routine(name) if self.programs.exports(name) => {
-                format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
-            }
-            Target::Routine(name) => format!("ROUTINE {}", quoted(name)),
-            other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
-        };
-        Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))
-    }
-
-    /// Whether a user may call a function of a role or a procedure, or submit it as a task.
-    ///
-    /// Errors: `AccessDenied`, `NoSuchFunction`.
-    pub fn judge_execute(&self, by: RoleId, name: &str) -> Result<()> {
-        if by == ADMIN {
-            return Ok(());
-        }
-        self.judge(&self.asker(by)?, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])
     }
 
     /// The name of the role that owns a routine.
@@ -387,6 +331,7 @@ impl State {
             return Ok(());
         }
         let by = self.asker(by)?;
+        self.check_usage(&by)?;
         let takes_from = |name: &String| Need { on: Target::Sequence(name.clone()), rights: Rights::USAGE };
         self.judge(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
         let table = |name: &String| Target::Table(name.clone());
@@ -468,14 +413,29 @@ impl State {
         }
     }
 
+    /// Users, roles and rights as they would be after a change. It works on a copy, so a failure leaves nothing.
+    ///
+    /// Errors: what the change is refused with.
+    pub fn access_after(&self, by: RoleId, change: &AccessChange) -> Result<Access> {
+        let mut access = Access::clone(&self.access);
+        self.carry_out(&self.asker(by)?, change, &mut access)?;
+        Ok(access)
+    }
+
+    /// Whether the change is a REVOKE that would leave rights in the cluster's format which format 7 takes away.
+    pub fn is_incomplete_revoke(&self, by: RoleId, change: &AccessChange) -> bool {
+        let is_revoke = matches!(change, AccessChange::Revoke { .. } | AccessChange::RevokeRoles { .. });
+        if !is_revoke || self.format >= FORMAT_7 {
+            return false;
+        }
+        let upgraded = State { format: FORMAT_7, ..self.clone() };
+        self.access_after(by, change).is_ok_and(|now| upgraded.access_after(by, change).ok() != Some(now))
+    }
+
     /// Changes users, roles and rights, as `by` asks.
     pub(crate) fn change_access(&mut self, by: RoleId, change: &AccessChange, version: u64) -> Changes {
-        let by = self.asker(by)?;
-        let before = self.access.arc();
-        // Worked on beside the state: a change that fails in the middle leaves nothing.
-        let mut access = Access::clone(&before);
-        self.carry_out(&by, change, &mut access)?;
-        if access == *before {
+        let mut access = self.access_after(by, change)?;
+        if access == *self.access {
             return Ok(vec![]);
         }
         access.version = version;
@@ -499,7 +459,7 @@ impl State {
             AccessChange::DropRoles { names, if_exists } => self.drop_roles(access, by, names, *if_exists),
             AccessChange::GrantRoles { roles, to, grantable } => roles::grant(access, by, roles, to, *grantable),
             AccessChange::RevokeRoles { roles, from, option_only, cascade } => {
-                roles::revoke(access, by, (roles, from), *option_only, *cascade)
+                self.revoke_roles(access, by, (roles, from), *option_only, *cascade)
             }
             AccessChange::Grant { rights, on, to, grantable } => self.grant(access, by, (*rights, on), to, *grantable),
             AccessChange::Revoke { rights, on, from, option_only, cascade } => {
@@ -522,4 +482,11 @@ fn may_own(owner: &Identity, routine: &Routine) -> Result<()> {
     }
     let message = format!("{} \"{}\" is in Lua, and can only belong to admin", routine.kind, routine.name);
     Err(Error::new(Code::AccessDenied, message).with_hint("GRANT EXECUTE on it instead"))
+}
+
+/// The error of a REVOKE that would take nothing, because another role is the grantor.
+fn granted_by_another(access: &Access, what: &str, grantee: RoleId, grantor: RoleId) -> Error {
+    let (grantee, grantor) = (access.name_of(grantee), access.name_of(grantor));
+    Error::new(Code::AccessDenied, format!("\"{grantee}\" has {what} from \"{grantor}\", so nothing was revoked"))
+        .with_hint("only its grantor, the owner and admin can revoke it")
 }

@@ -1,6 +1,7 @@
 //! Users and roles themselves, and who is a member of whom.
 
-use super::{Access, Identity, Role, quoted};
+use super::{Access, Identity, Role, granted_by_another, quoted};
+use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC, READY_MADE, ROLE_ID_FIRST, ROLE_ID_STEP};
@@ -103,17 +104,16 @@ pub(super) fn alter(
     by: &Identity,
     name: &str,
     can_log_in: Option<bool>,
-    verifier: Option<&Option<Verifier>>,
+    verifier: Option<&Verifier>,
 ) -> Result<()> {
     let id = access.role(name)?.id;
     if by.role != id || can_log_in.is_some() {
         require_admin(by, "change other users")?;
     }
-    if id < ROLE_ID_FIRST && (id != ADMIN || can_log_in == Some(false) || verifier == Some(&None)) {
+    if id < ROLE_ID_FIRST && (id != ADMIN || can_log_in == Some(false) || verifier.is_some_and(Verifier::is_empty)) {
         return Err(denied(format!("\"{name}\" is ready-made: only the password of admin can be changed")));
     }
-    let logs_in = |verifier: &Option<Verifier>| verifier.as_ref().is_some_and(|verifier| verifier.chap_sha1.is_some());
-    if id == ADMIN && verifier.is_some_and(|verifier| !logs_in(verifier)) {
+    if id == ADMIN && verifier.is_some_and(|verifier| verifier.chap_sha1.is_none()) {
         let message = "admin needs a password for IPROTO, and this is one for other protocols alone";
         return Err(invalid(message).with_hint("leave USING out"));
     }
@@ -121,7 +121,7 @@ pub(super) fn alter(
         let role = role.make_mut();
         role.can_log_in = can_log_in.unwrap_or(role.can_log_in);
         if let Some(verifier) = verifier {
-            role.verifier.clone_from(verifier);
+            role.verifier = Some(verifier.clone());
         }
     }
     check_logins(access)
@@ -278,32 +278,42 @@ pub(super) fn grant(
     Ok(())
 }
 
-pub(super) fn revoke(
-    access: &mut Access,
-    by: &Identity,
-    (roles, from): (&[String], &[String]),
-    option_only: bool,
-    cascade: bool,
-) -> Result<()> {
-    for name in roles {
-        let role = access.role(name)?.arc();
-        let maker = maker(access, by, &role)?;
-        for member in from {
-            let id = access.role(member)?.id;
-            let Some(known) = access.roles.get_mut(&id) else { continue };
-            if known.member_of.get(&role.id).is_none_or(|makers| !makers.contains_key(&maker)) {
-                continue;
+impl State {
+    pub(super) fn revoke_roles(
+        &self,
+        access: &mut Access,
+        by: &Identity,
+        (roles, from): (&[String], &[String]),
+        option_only: bool,
+        cascade: bool,
+    ) -> Result<()> {
+        // Admin ends a membership whoever granted it: there is no GRANTED BY to do it otherwise.
+        let takes_all = self.format >= FORMAT_7 && by.is_admin();
+        for name in roles {
+            let role = access.role(name)?.arc();
+            let own = maker(access, by, &role)?;
+            for member in from {
+                let member = access.role(member)?.arc();
+                let Some(makers) = member.member_of.get(&role.id) else { continue };
+                let held = makers.iter().filter(|(_, option)| **option || !option_only).map(|(maker, _)| *maker);
+                let (taken, left): (Vec<RoleId>, Vec<RoleId>) = held.partition(|maker| takes_all || *maker == own);
+                if let Some(other) = left.first().filter(|_| taken.is_empty() && self.format >= FORMAT_7) {
+                    return Err(granted_by_another(access, &format!("the role \"{name}\""), member.id, *other));
+                }
+                let Some(known) = access.roles.get_mut(&member.id) else { continue };
+                let makers = known.make_mut().member_of.entry(role.id).or_default();
+                for maker in taken {
+                    match option_only {
+                        true => _ = makers.insert(maker, false),
+                        false => _ = makers.remove(&maker),
+                    }
+                }
+                forget_empty(access, member.id, role.id);
             }
-            let makers = known.make_mut().member_of.entry(role.id).or_default();
-            match option_only {
-                true => _ = makers.insert(maker, false),
-                false => _ = makers.remove(&maker),
-            }
-            forget_empty(access, id, role.id);
+            prune(access, &role, cascade)?;
         }
-        prune(access, &role, cascade)?;
+        Ok(())
     }
-    Ok(())
 }
 
 fn forget_empty(access: &mut Access, member: RoleId, of: RoleId) {

@@ -12,13 +12,12 @@ use crate::schema::{PendingChange, Schema, SchemaId};
 use crate::shared::Shared;
 use crate::state::State;
 use crate::work::TableWork;
+use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Changes in one batch: all of them are applied in one turn of the tx thread.
-const CHANGES_MAX: usize = 1_000;
-/// Columns that they go through together: each change copies and checks all of its table's.
+/// Columns that the changes of a batch go through together: each change copies and checks all of its table's.
 const COLUMNS_MAX: usize = 30_000;
 
 /// What the catalog keeps of a pending batch.
@@ -134,8 +133,9 @@ impl State {
 impl Schema {
     fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
         let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
-        if !(1..=CHANGES_MAX).contains(&changes.len()) {
-            let message = format!("1 to {CHANGES_MAX} schema changes take effect together, not {}", changes.len());
+        if !(1..=BATCH_CHANGES_MAX).contains(&changes.len()) {
+            let message =
+                format!("1 to {BATCH_CHANGES_MAX} schema changes take effect together, not {}", changes.len());
             return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
         }
         match based_on.iter().find(|(name, version)| self.tables.get(name).is_none_or(|now| now.version != *version)) {

@@ -325,6 +325,7 @@ impl State {
             programs.archives.remove(unused);
         }
         let dropped = before.roles.values().filter(|role| !programs.roles.contains_key(&role.name));
+        self.disown(dropped.clone().map(|role| crate::access::Object::AllOfRole(role.name.clone())));
         self.disown(dropped.flat_map(|role| role.exported.iter().cloned().map(crate::access::Object::Program)));
         if before.functions() != programs.functions() || before.natives() != programs.natives() {
             let access = self.access.make_mut();

@@ -1,10 +1,11 @@
 //! `information_schema`, as standard SQL has it, with the columns that tools read.
 
 use super::objects::{body, columns, default_of, names, returns, tables};
-use super::roles::{Names, grants, memberships};
+use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
-use crate::access::{Identity, Object};
+use crate::access::Identity;
 use crate::state::State;
+use model::access::PUBLIC;
 use model::routine::{Returns, RoutineKind};
 use model::{ColumnType, Generated, Table, Value};
 
@@ -205,14 +206,13 @@ pub const TABLES: &[SystemTable] = &[
             ("is_grantable", TEXT),
         ],
         |state, _| {
-            let on_tables = grants(state).filter(|grant| matches!(grant.on, Object::Table(_) | Object::View(_)));
-            let objects = Names::of(state);
-            let row = |grant: super::roles::Grant<'_>| {
-                let table =
-                    in_public(state, objects.of_object(grant.on).1, [text(grant.right), yes(grant.is_grantable)]);
-                [text(state.access.name_of(grant.by)), text(&grant.to.name)].into_iter().chain(table).collect()
-            };
-            on_tables.map(row).collect()
+            let role = |id| text(if id == PUBLIC { "PUBLIC" } else { state.access.name_of(id) });
+            let mut rows = Vec::new();
+            for (by, to, table, right, is_grantable) in table_privileges(state) {
+                let table = in_public(state, &table, [text(right), yes(is_grantable)]);
+                rows.push([role(by), role(to)].into_iter().chain(table).collect());
+            }
+            rows
         },
     ),
     standard("applicable_roles", &[("grantee", TEXT), ("role_name", TEXT), ("is_grantable", TEXT)], |state, _| {

@@ -3,7 +3,7 @@
 use super::{BOOLEAN, NUMBER, Rows, SystemTable, TEXT, number, text};
 use crate::access::{Held, Object, Role};
 use crate::state::State;
-use model::{Rights, RoleId, RoutineId, SequenceId, TableId, Value};
+use model::{Rights, RoleId, RoutineId, SequenceId, TableId, Target, Value};
 use std::collections::HashMap;
 
 pub const TABLES: &[SystemTable] = &[
@@ -68,6 +68,25 @@ pub(super) fn memberships(state: &State) -> Rows {
     rows
 }
 
+/// The rights of owners on tables and views, and those granted to others: grantor, grantee, table, right, whether it
+/// may be passed on.
+pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Rights, bool)> {
+    let tables = state.schema.public_tables().map(|table| (Object::Table(table.id), &table.name));
+    let views = state.schema.views.keys().map(|name| (Object::View(name.clone()), name));
+    let mut rows = Vec::new();
+    for (object, name) in tables.chain(views) {
+        let owner = state.access.owner(&object);
+        rows.extend(Target::AllTables.rights().each().map(|right| (owner, owner, name.clone(), right, true)));
+    }
+    let names = Names::of(state);
+    for Grant { to, on, by, right, is_grantable } in grants(state) {
+        if matches!(on, Object::Table(_) | Object::View(_)) && (to.id != by || by != state.access.owner(on)) {
+            rows.push((by, to.id, names.of_object(on).1.to_owned(), right, is_grantable));
+        }
+    }
+    rows
+}
+
 /// One right that somebody gave to a role.
 pub(super) struct Grant<'a> {
     pub to: &'a Role,
@@ -91,6 +110,7 @@ pub(super) struct Names<'a> {
     tables: HashMap<TableId, &'a str>,
     sequences: HashMap<SequenceId, &'a str>,
     routines: HashMap<RoutineId, &'a str>,
+    cluster: &'a str,
 }
 
 impl<'a> Names<'a> {
@@ -99,6 +119,7 @@ impl<'a> Names<'a> {
             tables: state.schema.tables.values().map(|table| (table.id, table.name.as_str())).collect(),
             sequences: state.sequences.named.iter().map(|(name, id)| (*id, name.as_str())).collect(),
             routines: state.schema.routines.values().map(|routine| (routine.id, routine.name.as_str())).collect(),
+            cluster: state.cluster.as_ref().map_or("", |cluster| &cluster.name),
         }
     }
 
@@ -110,7 +131,9 @@ impl<'a> Names<'a> {
             Object::Sequence(id) => ("sequence", self.sequences.get(id).copied().unwrap_or_default()),
             Object::Routine(id) => ("routine", self.routines.get(id).copied().unwrap_or_default()),
             Object::Program(name) => ("routine", name),
+            Object::AllOfRole(role) => ("role", role),
             Object::Schema => ("schema", "public"),
+            Object::Database => ("database", self.cluster),
         }
     }
 }

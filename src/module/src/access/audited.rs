@@ -5,11 +5,14 @@ use catalog::State;
 use model::msgpack::Reader;
 use model::options::{entries, items};
 use model::{Audited, RoleId};
+use sql::front::{TextLimits, secrets};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// How much of a statement's text a line has.
-const TEXT_CHARS_MAX: usize = 10_000;
+/// How much of a name a line has: no object has a longer one.
+const NAME_BYTES_MAX: usize = 1_024;
+/// Longer statements are not searched for words, and count as reading and writing.
+const SEARCHED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
     static AUDITED: RefCell<HashMap<RoleId, Audited>> = RefCell::default();
@@ -33,31 +36,46 @@ pub fn on_change(state: &State) {
 fn observe(function: &'static str, args: &[u8]) {
     let user = session::user();
     let Some(audited) = AUDITED.with_borrow(|users| users.get(&user).copied()) else { return };
+    let is_audited =
+        |is_read: Option<bool>| is_read.is_none_or(|is_read| if is_read { audited.reads } else { audited.writes });
     let first = text_at(args, 0);
-    let (is_read, about) = match function.strip_prefix("picodata.") {
+    let (is_read, (key, name)) = match function.strip_prefix("picodata.") {
         Some("sql") => {
-            let text = sql::front::secrets::shown(first);
-            (reads(&text), ("text", text.chars().take(TEXT_CHARS_MAX).collect::<String>().into()))
+            // A longer text is refused.
+            let text = prefix(first, TextLimits::default().bytes_max);
+            if audited.reads && audited.writes || is_audited(reads(text)) {
+                let statement = audit::Statement { text: text.to_owned(), shown: secrets::shown };
+                audit::note_statement(&[("function", function.into())], statement);
+            }
+            return;
         }
+        // These return the row.
+        Some("crud.update" | "crud.delete") => (None, ("table", first)),
         Some("crud.get" | "crud.select" | "crud.count" | "crud.min" | "crud.max" | "crud.len") => {
-            (Some(true), ("table", first.into()))
+            (Some(true), ("table", first))
         }
         // A table, a key and a mode stand before it.
-        Some("call") => (None, ("called", text_at(args, 3).into())),
-        Some("role.call") => (None, ("called", first.into())),
-        Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task").into())),
-        Some("task.claim") => (Some(false), ("queue", option_at(args, "queue").into())),
+        Some("call") => (None, ("called", text_at(args, 3))),
+        Some("role.call") => (None, ("called", first)),
+        Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task"))),
+        Some("task.claim") => (Some(false), ("queue", option_at(args, "queue"))),
         // A token begins with the id of its task; the rest is secret.
         Some(name @ ("task.get" | "task.wait" | "task.cancel" | "task.retry" | "task.finish" | "task.fail")) => {
-            (Some(matches!(name, "task.get" | "task.wait")), ("id", first.get(..32).unwrap_or_default().into()))
+            (Some(matches!(name, "task.get" | "task.wait")), ("id", first.get(..32).unwrap_or_default()))
         }
-        Some(name) if name.starts_with("crud.") && name != "crud.cut_rows" => (Some(false), ("table", first.into())),
+        Some(name) if name.starts_with("crud.") && name != "crud.cut_rows" => (Some(false), ("table", first)),
         // What changes the cluster is in the audit as a change.
         _ => return,
     };
-    if is_read.map_or(!audited.is_none(), |is_read| if is_read { audited.reads } else { audited.writes }) {
-        audit::note_of_client("statement", &[("function", function.into()), about]);
+    if is_audited(is_read) {
+        let name = prefix(name, NAME_BYTES_MAX);
+        audit::note_of_client("statement", &[("function", function.into()), (key, name.into())]);
     }
+}
+
+fn prefix(text: &str, bytes_max: usize) -> &str {
+    let end = (0..=bytes_max.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
 }
 
 /// An argument, if it is a text.
@@ -74,14 +92,21 @@ fn option_at<'a>(args: &'a [u8], name: &str) -> &'a str {
     value.and_then(|(_, value)| Reader::new(value).str().ok()).unwrap_or_default()
 }
 
-/// Whether a statement reads only, by its first word; None where that does not say it.
+/// Whether a statement only reads (true) or only writes (false); None when it may do both. Words in comments and
+/// literals count too: they can bring a statement into the audit, but never keep one out.
 fn reads(text: &str) -> Option<bool> {
-    let word: String =
-        text.trim_start_matches([' ', '\n', '\t', '\r', '(']).chars().take_while(char::is_ascii_alphabetic).collect();
-    match word.to_ascii_uppercase().as_str() {
-        "SELECT" | "VALUES" | "TABLE" | "SHOW" => Some(true),
-        "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE" | "CREATE" | "ALTER" | "DROP" | "GRANT" | "REVOKE" => Some(false),
+    let text = text.trim_start_matches([' ', '\n', '\t', '\r', '(']);
+    let mut words = text.split(|c: char| !c.is_ascii_alphabetic());
+    let first = words.next().filter(|word| word.len() < 16)?.to_ascii_uppercase();
+    let reading: &[&str] = match first.as_str() {
+        "SELECT" | "VALUES" | "TABLE" | "SHOW" => return Some(true),
+        "TRUNCATE" | "GRANT" | "REVOKE" => return Some(false),
+        "INSERT" | "UPDATE" => &["select", "returning", "from", "table"],
+        "DELETE" => &["select", "returning", "using", "table"],
+        "CREATE" | "ALTER" | "DROP" => &["select", "as"],
         // A comment, WITH, EXPLAIN, BEGIN, CALL, DO: it may be either.
-        _ => None,
-    }
+        _ => return None,
+    };
+    let is_reading = |word: &str| reading.iter().any(|known| word.eq_ignore_ascii_case(known));
+    (text.len() <= SEARCHED_BYTES_MAX && !words.any(is_reading)).then_some(false)
 }

@@ -4,15 +4,16 @@
 use crate::access::{latest, logins};
 use crate::host::{Call, Deadline, failpoint};
 use crate::node::schema_change::{self, Everywhere, applied};
-use crate::node::{self, Node};
+use crate::node::{self, Node, propose};
 use catalog::Op;
+use catalog::op::FORMAT_7;
 use model::{AccessChange, Result, RoleId};
 
 pub const DOOR: &str = "picodata.peer.access_applied";
 
 /// Makes a change as a role asks for it. Returns when every instance goes by it that could still judge.
 ///
-/// Errors: what the catalog refuses; `NotReady` while an instance runs a build without users; `Unknown` when the change is
+/// Errors: what the catalog refuses; `NotReady` while an instance runs a build that can not make it; `Unknown` when the change is
 /// in the log and the deadline passed before all had it.
 pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
@@ -20,6 +21,9 @@ pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()
     let is_about_logins = change.is_about_logins();
     if is_about_logins {
         logins::check_room(&change, &node.state())?;
+    }
+    if node.state().is_incomplete_revoke(by, &change) {
+        propose::await_format(node, FORMAT_7, deadline)?;
     }
     let answer = node.propose(Op::ChangeAccess { change, by }, deadline)?;
     failpoint::reach("access.proposed");

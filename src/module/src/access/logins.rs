@@ -5,14 +5,14 @@
 
 use crate::access::latest;
 use crate::host::lua::bytes_arg;
-use crate::host::{Deadline, Due, audit, door, fiber, setup, space};
+use crate::host::{Deadline, Due, audit, door, fiber, session, setup, space};
 use crate::node::{self, Node};
 use catalog::State;
 use catalog::access::LOGINS_MAX;
-use catalog::op::ACCESS;
+use catalog::op::{ACCESS, FORMAT_7};
 use model::access::{ADMIN, ROLE_ID_FIRST};
-use model::msgpack::{Reader, write_array_len, write_str, write_uint};
-use model::{AccessChange, Code, Error, Result};
+use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
+use model::{AccessChange, Code, Error, Format, Result};
 use std::cell::{Cell, OnceCell};
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
@@ -22,11 +22,13 @@ const LUA: setup::Part = setup::Part { name: "picodata.logins", source: include_
 
 /// How soon what failed is tried again.
 const RETRY_MS: u64 = 200;
+/// The pools of connectors call it to find the instances that are running.
+const BOX_INFO: &str = "box.info";
 
 thread_local! {
     static DUE: OnceCell<&'static Due> = const { OnceCell::new() };
-    /// The term as a master, and the version of the users in the catalog, that Tarantool's are known to be of.
-    static WRITTEN: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+    /// The term as a master, the version of the users in the catalog, and the format, that Tarantool's are known to be of.
+    static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };
     /// The version of the users that this instance was last seen to have.
     static SEEN: Cell<u64> = const { Cell::new(0) };
 }
@@ -66,15 +68,15 @@ fn follow(node: &Node) -> Result<()> {
     let wanted = || {
         let state = node.state();
         let term = node.master_term().filter(|_| !space::is_read_only() && state.format >= ACCESS);
-        term.map(|term| (term, state.access.logins_version))
+        term.map(|term| (term, state.access.logins_version, state.format))
     };
-    if wanted().is_none_or(|wanted| wanted == WRITTEN.get()) {
+    if wanted().is_none_or(|wanted| Some(wanted) == WRITTEN.get()) {
         return Ok(());
     }
     node.schema_work.run(Deadline::NEVER, || {
         let Some(wanted) = wanted() else { return Ok(()) };
         setup::call_in(&LUA, "set_users", &users_and_functions(&node.state()))?;
-        WRITTEN.set(wanted);
+        WRITTEN.set(Some(wanted));
         Ok(())
     })?;
     node.storage_changed.notify_all();
@@ -85,7 +87,7 @@ fn follow(node: &Node) -> Result<()> {
 ///
 /// Errors: Tarantool's.
 pub fn mend(node: &Node) -> Result<()> {
-    WRITTEN.set((0, 0));
+    WRITTEN.set(None);
     follow(node)
 }
 
@@ -103,30 +105,36 @@ pub fn made_by_hand() -> Result<Vec<String>> {
     decode(&setup::call_in(&LUA, "made_by_hand", &[0x90])?)
 }
 
+/// The arguments that the functions of `logins.lua` take.
 fn users_and_functions(state: &State) -> Vec<u8> {
+    // Older builds expect a grant to each user on each function of a role, and would write those back.
+    let is_shared = state.format >= FORMAT_7;
     let mut args = Vec::new();
-    write_array_len(&mut args, 4);
+    write_array_len(&mut args, 5);
     write_users(state, &mut args);
     let of_roles = state.programs.functions();
-    let mut all = of_roles.clone();
-    all.extend(door::names().into_iter().filter(|name| door::is_for_users(name)));
-    for names in [all, of_roles, state.programs.natives()] {
+    let mut granted = if is_shared { [BOX_INFO].into() } else { of_roles.clone() };
+    granted.extend(door::names().into_iter().filter(|name| door::is_for_users(name)));
+    for names in [granted, of_roles, state.programs.natives()] {
         write_array_len(&mut args, names.len());
         names.iter().for_each(|name| write_str(&mut args, name));
     }
+    write_bool(&mut args, is_shared);
     args
 }
 
-/// Appends `[[id, name, hash], ...]` of those who log in to Tarantool; `admin` once its password is the catalog's.
+/// Appends `[[id, name, hash], ...]` of those who log in to Tarantool; `admin` once its password is the catalog's. A user
+/// who has lost its password has an empty hash while Tarantool still knows it, so that its open connections go on.
 fn write_users(state: &State, out: &mut Vec<u8>) {
+    let is_kept = |id| state.format >= FORMAT_7 && id != ADMIN && session::is_there(id).unwrap_or(false);
     let roles = state.access.roles.values().filter(|role| role.can_log_in);
-    let users: Vec<_> = roles.filter_map(|role| hash_of(role).map(|hash| (role, hash))).collect();
+    let users: Vec<_> = roles.filter(|role| hash_of(role).is_some() || is_kept(role.id)).collect();
     write_array_len(out, users.len());
-    for (role, hash) in users {
+    for role in users {
         write_array_len(out, 3);
         write_uint(out, role.id.into());
         write_str(out, &role.name);
-        write_str(out, hash);
+        write_str(out, hash_of(role).map_or("", String::as_str));
     }
 }
 
@@ -139,8 +147,8 @@ pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
         AccessChange::CreateRole { can_log_in: true, verifier: Some(verifier), name, .. } => {
             verifier.chap_sha1.is_some().then_some(name)
         }
-        AccessChange::AlterRole { can_log_in: Some(false), .. }
-        | AccessChange::AlterRole { verifier: Some(None), .. } => None,
+        AccessChange::AlterRole { can_log_in: Some(false), .. } => None,
+        AccessChange::AlterRole { verifier: Some(verifier), .. } if verifier.chap_sha1.is_none() => None,
         AccessChange::AlterRole { name, .. } => Some(name),
         _ => None,
     };
@@ -235,10 +243,12 @@ fn check(name: &str, hash: &str) -> Result<()> {
         None => Ok(()),
         Some(role) => {
             let known = role.verifier.as_ref().and_then(|verifier| verifier.chap_sha1.as_deref());
-            if role.can_log_in && known == Some(hash) {
-                return Ok(());
-            }
-            Err(Error::new(Code::AccessDenied, "the password was changed, or the user may not log in any more"))
+            let refusal = match role.can_log_in && known == Some(hash) {
+                true if state.access.may_connect(role.id) => return Ok(()),
+                true => format!("user \"{name}\" has no right to CONNECT on the database"),
+                false => "the password was changed, or the user may not log in any more".into(),
+            };
+            Err(Error::new(Code::AccessDenied, refusal))
         }
     }
 }

@@ -18,6 +18,7 @@ pub mod password;
 
 use crate::host::session;
 use crate::node;
+use catalog::access::Permits;
 use catalog::{Identity, State};
 use latest::Basis;
 use model::access::{ADMIN, MONITOR, OPERATOR};
@@ -80,6 +81,15 @@ impl Asker {
     /// Errors: `AccessDenied`; `NoSuchTable` and the like for what is not there; `Unreachable` when the rights can not
     /// be known.
     pub fn judge(&self, state: &State, needs: &[Need]) -> Result<()> {
+        self.authorize(state, needs).map(drop)
+    }
+
+    /// The same, with the tables that the needs resolve to: none for members of `admin`, who need no permits.
+    pub fn authorize(&self, state: &State, needs: &[Need]) -> Result<Permits> {
+        let authorize = |state: &State, by: &Identity| match by.is_admin() && self.identity.is_admin() {
+            true => Ok(Permits::default()),
+            false => state.authorize(by, needs),
+        };
         for need in needs {
             if let Target::Table(name) = &need.on
                 && let Ok(table) = state.schema.table(name)
@@ -88,10 +98,10 @@ impl Asker {
             }
         }
         if state.access.version >= self.basis.state.access.version {
-            return state.judge(&state.access.identity(self.identity.role).ok_or_else(gone)?, needs);
+            return authorize(state, &state.access.identity(self.identity.role).ok_or_else(gone)?);
         }
         let access = self.basis.state.access.clone();
-        State { access, ..State::clone(state) }.judge(&self.identity, needs)
+        authorize(&State { access, ..State::clone(state) }, &self.identity)
     }
 
     /// A role whose rights count in place of the caller's: the owner of a routine. None for `admin`.

@@ -14,12 +14,14 @@ use std::io::Write;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, park_timeout};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Lines that wait to be written.
+/// Lines that wait to be written, and their bytes.
 const LINES_MAX: usize = 10_000;
+const WAITING_BYTES_MAX: usize = 64 << 20;
 /// Clients that are remembered, so that Lua is not asked for them at each line.
 const CONNECTED_MAX: usize = 10_000;
 /// How much is written at once.
@@ -36,6 +38,8 @@ struct Audit {
     /// Lines that there was no room for since the last one that there was.
     lost: u64,
 }
+
+static WAITING_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     /// Clients by their sessions and users.
@@ -77,18 +81,33 @@ struct Line {
     at: SystemTime,
     /// JSON of its fields, each behind a comma.
     fields: Vec<u8>,
+    statement: Option<Statement>,
     /// Lines before it that there was no room for.
     lost: u64,
 }
 
+/// The field `text`. The writer masks its passwords, since that takes too long for the tx thread.
+pub struct Statement {
+    pub text: String,
+    pub shown: fn(&str) -> String,
+}
+
 impl Line {
+    fn bytes(&self) -> usize {
+        self.fields.capacity() + self.statement.as_ref().map_or(0, |statement| statement.text.len())
+    }
+
     /// Appends the line, which also counts `lost` earlier ones.
     fn append_to(self, text: &mut Vec<u8>, instance: &str, lost: u64) {
         let since_epoch = self.at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = format_timestamp(i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX), true);
         [r#"{"time":""#, &at, "\""].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
         append_field(text, "instance", instance);
+        WAITING_BYTES.fetch_sub(self.bytes(), Ordering::Relaxed);
         text.extend_from_slice(&self.fields);
+        if let Some(statement) = &self.statement {
+            append_field(text, "text", (statement.shown)(&statement.text));
+        }
         if self.lost + lost > 0 {
             append_field(text, "lost", self.lost + lost);
         }
@@ -132,10 +151,10 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
 
 /// Writes a line: what happened, and more about it.
 pub fn note(event: &'static str, about: &[(&'static str, Value)]) {
-    send(event, None, about);
+    send(event, None, about, None);
 }
 
-fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Value)]) {
+fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Value)], statement: Option<Statement>) {
     AUDIT.with_borrow_mut(|audit| {
         let Some(audit) = audit else { return };
         let mut fields = Vec::with_capacity(192);
@@ -145,10 +164,14 @@ fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Va
             .iter()
             .filter(|(_, value)| !value.is_null())
             .for_each(|(key, value)| append_field(&mut fields, key, value));
-        let line = Line { at: SystemTime::now(), fields, lost: audit.lost };
-        match audit.lines.try_send(line) {
-            Ok(()) => audit.lost = 0,
-            Err(_) => audit.lost += 1,
+        let line = Line { at: SystemTime::now(), fields, statement, lost: audit.lost };
+        let bytes = line.bytes();
+        let has_room = WAITING_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes <= WAITING_BYTES_MAX;
+        if has_room && audit.lines.try_send(line).is_ok() {
+            audit.lost = 0;
+        } else {
+            WAITING_BYTES.fetch_sub(bytes, Ordering::Relaxed);
+            audit.lost += 1;
         }
     });
 }
@@ -156,6 +179,17 @@ fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Va
 /// Who is connected: the user and the address, as fields of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client(Arc<[u8]>);
+
+impl Client {
+    /// The client as it is sent to an instance that works for it.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        Self(bytes.into())
+    }
+}
 
 /// The client that the running fiber works for, while there is an audit; None for this instance's own fibers.
 pub fn client() -> Option<Client> {
@@ -196,21 +230,30 @@ pub fn forget_names() {
 pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
     let Some(client) = client else { return f() };
     /// Ends with a panic too: another fiber may have the same number later.
-    struct Working(usize);
+    struct Working(usize, Option<Client>);
     impl Drop for Working {
         fn drop(&mut self) {
-            FOR_CLIENTS.with_borrow_mut(|clients| clients.remove(&self.0));
+            FOR_CLIENTS.with_borrow_mut(|clients| match self.1.take() {
+                Some(before) => clients.insert(self.0, before),
+                None => clients.remove(&self.0),
+            });
         }
     }
-    let working = Working(fiber::id());
-    FOR_CLIENTS.with_borrow_mut(|clients| clients.insert(working.0, client));
+    let _working = Working(fiber::id(), FOR_CLIENTS.with_borrow_mut(|clients| clients.insert(fiber::id(), client)));
     f()
 }
 
 /// Writes a line about what a client asked for. Does nothing for this instance's own fibers.
 pub fn note_of_client(event: &'static str, about: &[(&'static str, Value)]) {
     if let Some(client) = client() {
-        send(event, Some(&client), about);
+        send(event, Some(&client), about, None);
+    }
+}
+
+/// The same for a statement in SQL.
+pub fn note_statement(about: &[(&'static str, Value)], statement: Statement) {
+    if let Some(client) = client() {
+        send("statement", Some(&client), about, Some(statement));
     }
 }
 

@@ -67,7 +67,8 @@ impl Door {
         let mut admissions = self.admits.into_iter().chain(besides);
         let admitted = admissions.try_for_each(|admits| admits(self.name));
         admitted.and_then(|()| handler(call)).inspect_err(|error| {
-            if error.code == Code::AccessDenied {
+            // A refusal of another instance's call is noted there, with the user who asked.
+            if error.code == Code::AccessDenied && !self.is_for_peers {
                 let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
                 audit::note_of_client("denied", &about);
             }

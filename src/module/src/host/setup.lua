@@ -1,7 +1,6 @@
 -- What only Lua can do in Tarantool: box.cfg, users and privileges, our own spaces. Called by `start`, in this order:
 -- `is_open`, `open_log`, `open`, then on a writable instance `create`.
 
-local bit = require('bit')
 local digest = require('digest')
 local ffi = require('ffi')
 local fiber = require('fiber')
@@ -13,7 +12,6 @@ local setup = {}
 
 local SERVICE_USER, REPLICATION_USER = 'pico_service', 'pico_replication'
 local ADMIN_ID, PUBLIC_ROLE_ID = 1, 2
-local EXECUTE_RIGHT = 4
 --- Spaces with smaller numbers are Tarantool's own.
 local USER_SPACE_ID_FIRST = 512
 --- Spaces with larger numbers are applications' own.
@@ -139,33 +137,11 @@ local function start_checkpoints()
     end
 end
 
---- Whether a user may call a function, by grants of its own or of its roles.
-local function may_call(user_id, name)
-    local func = box.space._func.index.name:get(name)
-    local seen = {}
-    local function has_grant(grantee)
-        if seen[grantee] then
-            return false
-        end
-        seen[grantee] = true
-        for _, right in box.space._priv:pairs(grantee) do
-            local is_about_it = right.object_type == 'universe'
-                or right.object_type == 'function' and (right.object_id == func.id or right.object_id == '')
-            if is_about_it and bit.band(right.privilege, EXECUTE_RIGHT) ~= 0
-                or right.object_type == 'role' and has_grant(right.object_id) then
-                return true
-            end
-        end
-        return false
-    end
-    return func ~= nil and has_grant(user_id)
-end
-
 --- Has `execute` of connectors answer with picodata's SQL, to whoever may call `picodata.sql`. Tarantool lets others
 --- answer since 2.11.
 local function answer_sql()
     local core, msgpack = require('picodata.core'), require('msgpack')
-    local types = box.iproto.type
+    local types, may_call = box.iproto.type, require('picodata.grants').may_call
     box.iproto.override(types.EXECUTE, function(header, body)
         local user_id = box.session.euid()
         if user_id ~= ADMIN_ID and not box.session.su('admin', may_call, user_id, 'picodata.sql') then
@@ -331,58 +307,87 @@ end
 local failures, older_failures, failures_count = {}, {}, 0
 local FAILURES_FREE, FAILURES_MAX, FAILURE_S, DELAY_S_MAX = 5, 10000, 600, 30
 
---- Counts an answer to somebody who logs in, and returns for how long it has to wait: from the sixth wrong password on
---- 1 s at first, and twice as long each time. Nobody is locked out.
-local function delay_of(key, is_known)
-    local now, failure = fiber.clock(), failures[key] or older_failures[key]
-    if failure == nil or now - failure.at > FAILURE_S then
-        failure = {count = 0}
-    end
-    local delay = failure.count < FAILURES_FREE and 0 or math.min(2 ^ (failure.count - FAILURES_FREE), DELAY_S_MAX)
+local function recent_failures(key)
+    local failure = failures[key] or older_failures[key]
+    return failure ~= nil and fiber.clock() - failure.at <= FAILURE_S and failure.count or 0
+end
+
+--- For how long the next answer to a log-in has to wait: from the sixth wrong password on 1 s at first, and twice as
+--- long each time. Nobody is locked out.
+local function delay_of(key)
+    local count = recent_failures(key)
+    return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), DELAY_S_MAX)
+end
+
+local function count_login(key, is_known)
     if is_known then
         failures[key], older_failures[key] = nil, nil
-        return delay
+        return
     end
+    local failure = {count = recent_failures(key) + 1, at = fiber.clock()}
     if failures[key] == nil then
         if failures_count >= FAILURES_MAX then
             failures, older_failures, failures_count = {}, failures, 0
         end
         failures_count = failures_count + 1
     end
-    failure.count, failure.at = failure.count + 1, now
     failures[key] = failure
-    return delay
+end
+
+--- Answers that are being delayed, by user and address, and all of them. Each holds one of Tarantool's message slots.
+local delayed, delayed_count = {}, 0
+local DELAYED_OF_ONE_MAX, DELAYED_MAX = 32, 1000
+
+local function sleep_in_slot(key, delay)
+    delayed[key], delayed_count = (delayed[key] or 0) + 1, delayed_count + 1
+    local is_over, failure = pcall(fiber.sleep, delay)
+    delayed[key], delayed_count = delayed[key] > 1 and delayed[key] - 1 or nil, delayed_count - 1
+    if not is_over then
+        error(failure)
+    end
 end
 
 --- Called when Tarantool has compared a password: raises for those whom the catalog does not let in.
 local function on_login(name, is_known)
+    local core, peer = require('picodata.core'), box.session.peer() or ''
+    -- An instance never waits for the mistakes of others at its address: the cluster would lose its connections.
+    if is_known and (name == SERVICE_USER or name == REPLICATION_USER) then
+        core.note_login(name, peer, 'yes')
+        return
+    end
+    local function refuse(reason)
+        core.note_login(name, peer, 'no')
+        error(reason, 0)
+    end
     local function find()
         return box.space._user.index.name:get(name)
     end
     local user = box.session.su('admin', find)
     -- Names that nobody has are one: they must not fill the notes.
-    local core, peer = require('picodata.core'), box.session.peer() or ''
-    local address = peer:gsub(':%d+$', '')
-    local delay = delay_of((user == nil and '' or name) .. ' ' .. address, is_known)
+    local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
+    local delay = delay_of(key)
+    -- Whatever the password is, so that an answer without a delay tells nothing about it.
+    if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
+        refuse('too many log-ins are waiting after wrong passwords: try again later')
+    end
+    count_login(key, is_known)
     if delay > 0 then
-        fiber.sleep(delay)
+        sleep_in_slot(key, delay)
         local now = box.session.su('admin', find)
         -- Tarantool goes on with the user that it found before.
         local is_same = now == nil and user == nil or now ~= nil and user ~= nil and now.id == user.id
             and now.auth['chap-sha1'] == user.auth['chap-sha1']
         if not is_same then
-            core.note_login(name, peer, 'no')
-            error('the user was changed meanwhile: log in again', 0)
+            refuse('the user was changed meanwhile: log in again')
         end
     end
-    local is_let_in, reason = is_known, nil
     if is_known then
-        is_let_in, reason = pcall(core.check_login, name, user.auth['chap-sha1'] or '')
+        local is_let_in, reason = pcall(core.check_login, name, user.auth['chap-sha1'] or '')
+        if not is_let_in then
+            refuse(reason)
+        end
     end
-    core.note_login(name, peer, is_let_in and 'yes' or 'no')
-    if is_known and not is_let_in then
-        error(reason, 0)
-    end
+    core.note_login(name, peer, is_known and 'yes' or 'no')
 end
 
 --- The user and the address of the connection that the running fiber works for; nothing for other fibers.
@@ -405,12 +410,9 @@ function setup.watch_schema()
     box.space._truncate:on_replace(core.space_truncated)
     box.ctl.on_shutdown(core.shut_down)
     box.session.on_auth(function(user, is_known)
-        if user == REPLICATION_USER then
-            if is_known then
-                core.follower_connected(box.session.fd())
-            end
-        elseif user ~= SERVICE_USER then
-            on_login(user, is_known)
+        on_login(user, is_known)
+        if is_known and user == REPLICATION_USER then
+            core.follower_connected(box.session.fd())
         end
     end)
 end

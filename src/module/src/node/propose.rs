@@ -88,7 +88,7 @@ pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadli
 /// Members of an older build could not read an entry of a format that the cluster has not reached, and would stop.
 ///
 /// Errors: `NotReady` with the names of those to upgrade.
-fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<()> {
+pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<()> {
     let until = deadline.min(Deadline::after(FORMAT_WAIT));
     if node.wait_for(until, "the format", |state| (state.format >= needed).then_some(())).is_ok() {
         return Ok(());

@@ -1,6 +1,7 @@
 //! The cluster around the crate `sql`: its trait `Cluster` over the catalog, the storage, the router and the
 //! connections.
 
+use super::admission::Admission;
 use super::{bodies, fragments, lua, moments, scans, schema, scripts};
 use crate::access::{self, Asker};
 use crate::bridge;
@@ -17,14 +18,16 @@ use async_trait::async_trait;
 use catalog::{Guard, State};
 use model::access::ADMIN;
 use model::{
-    AccessChange, Code, Durability, Error, InstanceName, Need, ReplicasetName, Result, RoleId, Routine, SchemaChange,
-    Sequence, Table, TableId, Target, Value,
+    AccessChange, Code, Durability, Error, InstanceName, Need, ReplicasetName, Result, Rights, RoleId, Routine,
+    SchemaChange, Sequence, Table, TableId, Value,
 };
-use sql::cluster::{Cluster, Frames, Moment, Operation, QueryKey, RowChange, Scan, ScanRequest, Schema, move_row};
+use sql::cluster::{
+    Cluster, Frames, Moment, NeedsIn, Operation, QueryKey, RowChange, Scan, ScanRequest, Schema, move_row,
+};
 use sql::front::routine::Given;
 use sql::front::statement::PlacementStatement;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The pause before a statement is tried again, at first and at most.
@@ -32,16 +35,15 @@ const PAUSE_FIRST_MS: u64 = 2;
 const PAUSE_MAX_MS: u64 = 200;
 /// How long the second half of a row's move may take, whatever the statement's time is.
 const MOVE_MS: u64 = 10_000;
+const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
 /// What an SQL statement reaches the cluster through, for one statement or fragment on worker threads.
 #[derive(Default)]
 pub struct ModuleCluster {
-    /// Who sent the statement; None for those who may do everything.
-    asker: Option<Asker>,
+    /// The user who sent the statement, and what it is authorized for.
+    admission: Admission,
     /// Whom the audit names.
     client: Option<Client>,
-    /// What the statement needs, and the schema that it was judged by.
-    admitted: Mutex<Option<(Vec<Need>, Arc<schema::CatalogSchema>)>>,
     has_read: HasRead,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
@@ -76,7 +78,7 @@ impl HasRead {
 
 impl ModuleCluster {
     pub fn for_asker(asker: Option<Asker>) -> Self {
-        Self { asker, client: audit::client(), caller: context::caller(), ..Self::default() }
+        Self { admission: Admission::of(asker), client: audit::client(), caller: context::caller(), ..Self::default() }
     }
 
     pub fn for_fragment(key: QueryKey) -> Self {
@@ -93,12 +95,8 @@ impl ModuleCluster {
         bridge::on_tx_fiber(move || audit::for_client(client, || propose::guarded(guard, change))).await
     }
 
-    fn admitted(&self) -> MutexGuard<'_, Option<(Vec<Need>, Arc<schema::CatalogSchema>)>> {
-        self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn role(&self) -> RoleId {
-        self.asker.as_ref().map_or(ADMIN, |asker| asker.identity.role)
+        self.admission.user().map_or(ADMIN, |asker| asker.identity.role)
     }
 
     pub fn has_read(&self) -> HasRead {
@@ -109,13 +107,7 @@ impl ModuleCluster {
 #[async_trait]
 impl Cluster for ModuleCluster {
     fn schema(&self) -> Arc<dyn Schema> {
-        if let Some((_, schema)) = &*self.admitted() {
-            return Arc::clone(schema) as Arc<dyn Schema>;
-        }
-        match schema::current() {
-            Some(schema) => schema,
-            None => Arc::new(schema::CatalogSchema::empty()),
-        }
+        self.admission.schema()
     }
 
     fn takes_one_write(&self) -> bool {
@@ -123,40 +115,30 @@ impl Cluster for ModuleCluster {
     }
 
     fn user(&self) -> String {
-        self.asker.as_ref().map_or_else(|| "admin".into(), |asker| asker.name.clone())
+        self.admission.user().map_or_else(|| "admin".into(), |asker| asker.name.clone())
     }
 
     fn is_admin(&self) -> bool {
-        self.asker.as_ref().is_none_or(|asker| asker.identity.is_admin())
+        self.admission.is_admin()
     }
 
-    fn admit(&self, needs: Vec<Need>) -> Result<()> {
-        if let (Some(asker), Some(schema)) = (&self.asker, schema::current()) {
-            asker.judge(&schema.state, &needs)?;
-            *self.admitted() = Some((needs, Arc::new(schema.seen_by(&asker.identity))));
-        }
-        Ok(())
+    fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
+        self.admission.admit(needs)
     }
 
     fn judge(&self, needs: &[Need]) -> Result<()> {
-        match (&self.asker, schema::current()) {
-            (Some(asker), Some(schema)) => asker.judge(&schema.state, needs),
-            _ => Ok(()),
-        }
+        self.admission.extend(needs)
     }
 
-    fn require_ownership(&self, of: &Target) -> Result<()> {
-        match (&self.asker, schema::current()) {
-            (Some(asker), Some(schema)) => schema.state.require_ownership(&asker.identity, of),
-            _ => Ok(()),
-        }
+    fn check_scans(&self, tables: &[TableId]) -> Result<()> {
+        // UPDATE and DELETE scan their table, and INSERT its unique indexes, without the right to SELECT.
+        tables.iter().try_for_each(|table| self.admission.check(*table, Rights::ALL))
     }
 
     fn asked_by(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
-        let Some(schema) = schema::current() else { return Ok(None) };
-        let asker = Asker::acting_as(&schema.state, role)?;
+        let admission = self.admission.acting_as(role)?;
         let (client, has_read) = (self.client.clone(), self.has_read.clone());
-        Ok(Some(Arc::new(Self { asker, client, has_read, ..Self::default() })))
+        Ok(Some(Arc::new(Self { admission, client, has_read, ..Self::default() })))
     }
 
     async fn run_script(&self, of: (&Arc<Routine>, u64), given: Given, deadline: Instant) -> Result<Vec<u8>> {
@@ -226,11 +208,13 @@ impl Cluster for ModuleCluster {
         keys: Vec<Vec<Value>>,
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>> {
+        self.admission.check(table.id, Rights::ALL)?;
         let table = Arc::clone(table);
         bridge::on_tx_fiber(move || router::get()?.rows(&table, keys, Deadline::at(deadline))).await
     }
 
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
+        self.admission.check(table.id, WRITES)?;
         if self.once.is_some() && self.has_drawn.load(Ordering::Relaxed) {
             check_repeatable(table, &changes)?;
         }
@@ -248,6 +232,7 @@ impl Cluster for ModuleCluster {
     }
 
     async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()> {
+        self.admission.check(table.id, Rights::UPDATE)?;
         if self.once.is_some() {
             let error = Error::new(Code::Unsupported, "a migration can not change sharding keys");
             return Err(error.with_hint("insert the rows into a new table"));
@@ -273,6 +258,7 @@ impl Cluster for ModuleCluster {
     }
 
     async fn transaction(&self, operations: Vec<Operation>, deadline: Instant) -> Result<Vec<u8>> {
+        operations.iter().try_for_each(|operation| self.admission.check(operation.table.id, Rights::ALL))?;
         bridge::on_tx_fiber(move || router::get()?.transaction(operations, shortly_before(deadline))).await
     }
 
@@ -282,6 +268,7 @@ impl Cluster for ModuleCluster {
         tasks: Vec<Vec<u8>>,
         until: Instant,
     ) -> Result<(Vec<u8>, Vec<String>)> {
+        rows.iter().try_for_each(|operation| self.admission.check(operation.table.id, Rights::ALL))?;
         let (by, context) = (self.role(), Context::of_caller(self.caller));
         let submit = move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until));
         bridge::on_tx_fiber(move || context.enter(submit)).await
@@ -292,8 +279,7 @@ impl Cluster for ModuleCluster {
         let change = move || schema_change::change(change, by, Deadline::at(deadline));
         self.propose(change).await?;
         // The statement may go on, with what it has made.
-        let needs = self.admitted().take().map(|(needs, _)| needs);
-        needs.map_or(Ok(()), |needs| self.admit(needs))
+        self.admission.renew()
     }
 
     async fn numbers(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {

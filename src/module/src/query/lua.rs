@@ -3,7 +3,7 @@
 use super::scripts::{at_definitions, routine_of};
 use super::{bodies, schema};
 use crate::access;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, audit};
 use crate::router::{self, execute::Remote};
 use crate::storage::{self, programs};
 use model::access::ADMIN;
@@ -19,7 +19,7 @@ pub const DOOR: &str = "picodata.peer.lua";
 pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let place = place(routine, given)?;
     let mut args = Vec::with_capacity(128);
-    msgpack::write_array_len(&mut args, 6);
+    msgpack::write_array_len(&mut args, 7);
     msgpack::write_uint(&mut args, definitions);
     msgpack::write_str(&mut args, &routine.name);
     msgpack::write_uint(&mut args, role.into());
@@ -30,6 +30,10 @@ pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, d
     msgpack::write_array_len(&mut args, given.len());
     given.iter().for_each(|value| value.write_shown(&mut args));
     msgpack::write_uint(&mut args, (deadline.left_s() * 1e3) as u64);
+    match audit::client() {
+        Some(client) => msgpack::write_bin(&mut args, client.as_bytes()),
+        None => msgpack::write_nil(&mut args),
+    }
     let result = match place {
         Some(place) => {
             let function = Remote { door: DOOR, here: answer, is_write: true };
@@ -99,7 +103,7 @@ fn place(routine: &Routine, given: &[Value]) -> Result<Option<(TableId, BucketId
     Ok(Some((table.id, route.writer().bucket_of_stored_values(&stored)?)))
 }
 
-/// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments[, milliseconds])`
+/// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments[, milliseconds, client or nil])`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let reply = answer(&args)?;
@@ -108,7 +112,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 
 fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
-    reader.array_len()?;
+    let has_client = reader.array_len()? > 6;
     let schema = at_definitions(reader.uint()?)?;
     let routine = routine_of(&schema, reader.str()?)?;
     let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role's number is too large"))?;
@@ -117,6 +121,8 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     // Older builds send no timeout.
     let deadline = if reader.is_empty() { Deadline::NEVER } else { Deadline::after_ms(reader.uint()?) };
     let run = || programs::run_apart(&routine, arguments, role, deadline);
+    let client = if has_client && !reader.take_nil() { Some(audit::Client::from_bytes(reader.bin()?)) } else { None };
+    let run = || audit::for_client(client.clone(), run);
     match bucket {
         Some(bucket) => storage::get()?.run_function((bucket, schema.state.placement.switched), true, run),
         None => run(),

@@ -3,6 +3,7 @@
 //! A statement that touches a key or a few is compiled once and runs on the fiber it came in (`point`). Everything else
 //! crosses to the worker threads, which reach the cluster through `cluster`, `scans` and `fragments`.
 
+mod admission;
 mod arguments;
 mod bodies;
 pub mod call;
@@ -184,7 +185,7 @@ fn run_on_threads(
     let (began_writing, obstacle) = (Arc::clone(&within.began_writing), Arc::clone(&within.obstacle));
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
-    let (_running, work) = Running::of(&secrets::shown(arguments.text), within.deadline, stop, async move {
+    let (_running, work) = Running::of(arguments.text, within.deadline, stop, async move {
         let answer = sql.executor.execute(&cluster, &text, &params, &within).await?;
         let mut out = Vec::new();
         answer.write(&mut out);

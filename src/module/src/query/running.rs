@@ -212,7 +212,7 @@ fn list(node: &Node, of: Option<u32>) -> Result<Vec<u8>> {
             // Users that were made by hand act as `admin`.
             write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
-            write_str(&mut out, &entry.text);
+            write_str(&mut out, &sql::front::secrets::shown(&entry.text));
             write_str(&mut out, "seconds");
             write_double(&mut out, entry.began.elapsed().as_secs_f64());
             write_str(&mut out, "seconds_left");

@@ -8,8 +8,8 @@ use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
 use model::table::{TASK_ROWS, TASKS};
 use model::{
-    InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, Target,
-    TierName, View,
+    AccessChange, InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, TableId,
+    TableState, Target, TierName, View,
 };
 use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
 use std::collections::HashMap;
@@ -139,6 +139,14 @@ impl Schema for CatalogSchema {
 
     fn judge(&self, needs: &[Need]) -> Result<()> {
         self.state.judge(&self.asker(), needs)
+    }
+
+    fn require_ownership(&self, of: &Target) -> Result<()> {
+        self.state.require_ownership(&self.asker(), of)
+    }
+
+    fn check_access_change(&self, change: &AccessChange) -> Result<()> {
+        self.state.access_after(self.asker().role, change).map(drop)
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {

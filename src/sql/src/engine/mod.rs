@@ -269,6 +269,7 @@ impl Engine {
         depth::check(&input.query)?;
         let (plan, outputs) = self.session.logical(&running.site.schema, &input.query, &input.params)?;
         running.tables = provider::tables_of(&plan).map_err(translate)?;
+        running.site.cluster.check_scans(&running.tables)?;
         let plan = self.computed_once(running, plan).await?;
         Ok((self.without_subqueries(running, plan).await?, outputs))
     }

@@ -1,12 +1,13 @@
 //! Users, roles and rights: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER TO, REASSIGN and DROP OWNED.
 
 use crate::front::asker::ASKER;
-use crate::front::ddl_routine::{ROUTINES, skip_signature};
+use crate::front::ddl_routine::ROUTINES;
 use crate::front::parse::Source;
+use crate::front::signature::RoutineName;
 use crate::front::statement::{AccessStatement, Password};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, PUBLIC};
-use model::{AccessChange, Audited, Code, Error, Result, Rights, Target};
+use model::{AccessChange, Audited, Code, Error, Result, Rights, Target, Verifier};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 
@@ -18,10 +19,11 @@ pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessState
     let word = |at: usize, spelled: &str| source.is_word_at(at, spelled);
     let is_role = KINDS.iter().any(|kind| word(1, kind));
     let gives_owner = || word(behind_name(source), "OWNER") && word(behind_name(source) + 1, "TO");
+    let mut routines = Vec::new();
     let statement = if word(0, "GRANT") {
-        grant(source)?.into()
+        grant(source, &mut routines)?.into()
     } else if word(0, "REVOKE") {
-        revoke(source)?.into()
+        revoke(source, &mut routines)?.into()
     } else if word(0, "REASSIGN") {
         reassign(source)?.into()
     } else if word(0, "CREATE") && is_role {
@@ -37,11 +39,11 @@ pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessState
             .unsupported("ALTER DEFAULT PRIVILEGES", None)
             .with_hint("GRANT pg_read_all_data or pg_write_all_data: they hold for future tables too"));
     } else if word(0, "ALTER") && gives_owner() {
-        set_owner(source)?.into()
+        set_owner(source, &mut routines)?.into()
     } else {
         return Ok(None);
     };
-    Ok(Some(statement))
+    Ok(Some(AccessStatement { routines, ..statement }))
 }
 
 /// How many tokens stand before what follows the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
@@ -102,7 +104,7 @@ enum Granted {
     Roles(Vec<String>),
 }
 
-fn granted(source: &mut Source) -> Result<Granted> {
+fn granted(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Granted> {
     let at = source.here();
     let names = list(source, |source| {
         let name = source.name()?;
@@ -128,19 +130,24 @@ fn granted(source: &mut Source) -> Result<Granted> {
         }),
     };
     let rights = names.iter().map(right).try_fold(Rights::NONE, |all, right| right.map(|right| all.with(right)))?;
-    Ok(Granted::Rights(rights, targets(source)?))
+    Ok(Granted::Rights(rights, targets(source, routines)?))
 }
 
-fn targets(source: &mut Source) -> Result<Vec<Target>> {
+fn targets(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Vec<Target>> {
     let at = source.here();
     if source.take_word("ALL") {
         let target = match take_any(source, &["TABLES", "SEQUENCES", "PROCEDURES", "FUNCTIONS", "ROUTINES"]) {
             Some("TABLES") => Target::AllTables,
             Some("SEQUENCES") => Target::AllSequences,
+            Some("PROCEDURES") => Target::AllProcedures,
+            Some("FUNCTIONS") => Target::AllFunctions,
             Some(_) => Target::AllRoutines,
-            None => return source.expected("TABLES, SEQUENCES or ROUTINES"),
+            None => return source.expected("TABLES, SEQUENCES, FUNCTIONS, PROCEDURES or ROUTINES"),
         };
         source.expect_word("IN")?;
+        if matches!(target, Target::AllFunctions | Target::AllRoutines) && source.take_word("ROLE") {
+            return list(source, |source| source.name().map(|role| Target::AllOfRole(role.text)));
+        }
         source.expect_word("SCHEMA")?;
         schema(source)?;
         return Ok(vec![target]);
@@ -156,7 +163,8 @@ fn targets(source: &mut Source) -> Result<Vec<Target>> {
     }
     if is_kind(source, &ROUTINES) {
         source.parser.next_token();
-        return list(source, |source| routine(source).map(Target::Routine));
+        // FUNCTION may name a procedure here, as it does for one that handles tasks.
+        return list(source, |source| routine(source, "ROUTINE", routines).map(Target::Routine));
     }
     const OTHERS: [&str; 6] = ["LANGUAGE", "TYPE", "DOMAIN", "TABLESPACE", "FOREIGN", "PARAMETER"];
     if let Some(kind) = OTHERS.iter().find(|kind| is_kind(source, &[kind])) {
@@ -176,14 +184,15 @@ fn is_kind(source: &Source, kinds: &[&str]) -> bool {
 }
 
 /// The name of a procedure or a function, also of a role, perhaps with the types of its parameters.
-fn routine(source: &mut Source) -> Result<String> {
+fn routine(source: &mut Source, kind: &str, routines: &mut Vec<RoutineName>) -> Result<String> {
     let first = source.name()?.text;
     let name = match source.parser.consume_token(&Token::Period) {
         false => first,
         true if first == PUBLIC => source.name()?.text,
         true => format!("{first}.{}", source.name()?.text),
     };
-    skip_signature(source).map(|()| name)
+    routines.push(RoutineName::parse(source, kind, name.clone())?);
+    Ok(name)
 }
 
 /// The only schema there is.
@@ -210,9 +219,9 @@ fn refuse_granted_by(source: &Source) -> Result<()> {
     source.refuse(source.is_word("GRANTED"), "GRANTED BY")
 }
 
-fn grant(source: &mut Source) -> Result<AccessChange> {
+fn grant(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("GRANT")?;
-    let granted = granted(source)?;
+    let granted = granted(source, routines)?;
     source.expect_word("TO")?;
     let to = roles(source)?;
     Ok(match granted {
@@ -226,7 +235,7 @@ fn cascade(source: &mut Source) -> Result<bool> {
     Ok(take_any(source, &["CASCADE", "RESTRICT"]) == Some("CASCADE"))
 }
 
-fn revoke(source: &mut Source) -> Result<AccessChange> {
+fn revoke(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("REVOKE")?;
     let option_only = (source.is_word("GRANT") || source.is_word("ADMIN")) && source.is_word_at(1, "OPTION");
     if option_only {
@@ -234,7 +243,7 @@ fn revoke(source: &mut Source) -> Result<AccessChange> {
         source.parser.next_token();
         source.expect_word("FOR")?;
     }
-    let granted = granted(source)?;
+    let granted = granted(source, routines)?;
     source.expect_word("FROM")?;
     let (from, cascade) = (roles(source)?, cascade(source)?);
     Ok(match granted {
@@ -263,13 +272,13 @@ fn drop(source: &mut Source) -> Result<AccessChange> {
     Ok(AccessChange::DropRoles { names: roles(source)?, if_exists })
 }
 
-fn set_owner(source: &mut Source) -> Result<AccessChange> {
+fn set_owner(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("ALTER")?;
     let at = source.here();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
     let kind = kind.ok_or_else(|| source.unsupported("OWNER TO of such a thing", at))?;
     source.refuse(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
-    let name = if ROUTINES.contains(&kind) { routine(source)? } else { object(source)? };
+    let name = if ROUTINES.contains(&kind) { routine(source, kind, routines)? } else { object(source)? };
     source.expect_word("OWNER")?;
     source.expect_word("TO")?;
     let of = match kind {
@@ -386,7 +395,7 @@ fn alter(source: &mut Source) -> Result<AccessStatement> {
         return source.expected("LOGIN, NOLOGIN, PASSWORD or RENAME TO");
     }
     let takes_away = matches!(password, Some(None));
-    let change = AccessChange::AlterRole { name, can_log_in, verifier: takes_away.then_some(None) };
+    let change = AccessChange::AlterRole { name, can_log_in, verifier: takes_away.then(Verifier::default) };
     Ok(AccessStatement { password: password.flatten(), ..change.into() })
 }
 
@@ -424,9 +433,15 @@ mod tests {
     #[test]
     fn statements_say_what_postgresql_says_by_them() {
         for (text, meaning) in [
-            ("CREATE USER app PASSWORD 'secret'", "create role app"),
-            ("create role if not exists Reader with nologin", "create role reader"),
+            ("CREATE USER app PASSWORD 'secret'", "create role app login"),
+            ("create role if not exists Reader with nologin", "create role reader nologin"),
             ("ALTER USER \"Ann\" WITH ENCRYPTED PASSWORD $1", "alter role Ann"),
+            ("ALTER USER a NOLOGIN PASSWORD NULL", "alter role a nologin password null"),
+            ("GRANT ALL ON ALL FUNCTIONS IN SCHEMA public TO a", "grant ALL on all functions to a"),
+            (
+                "GRANT EXECUTE ON ALL FUNCTIONS IN ROLE shop TO a",
+                "grant EXECUTE on all functions in role \"shop\" to a",
+            ),
             ("ALTER ROLE a RENAME TO b", "rename role a to b"),
             ("DROP USER IF EXISTS a, b", "drop role a, b"),
             ("GRANT reader, writer TO app WITH ADMIN OPTION", "grant reader, writer to app with admin option"),
@@ -436,7 +451,7 @@ mod tests {
             ("GRANT USAGE ON SCHEMA public TO PUBLIC", "grant USAGE on schema public to public"),
             (
                 "REVOKE GRANT OPTION FOR SELECT ON t FROM a CASCADE",
-                "revoke grant option for SELECT on table \"t\" from a",
+                "revoke grant option for SELECT on table \"t\" from a cascade",
             ),
             ("REVOKE admin FROM ann", "revoke admin from ann"),
             ("ALTER TABLE public.t OWNER TO CURRENT_USER", "table \"t\" is owned by current_user"),

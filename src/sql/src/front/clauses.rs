@@ -2,6 +2,7 @@
 //!
 //! The trees are taken apart field by field, so that a clause that a new version of the parser knows can not be forgotten.
 
+use crate::front::names::{Relation, in_no_schema};
 use crate::front::syntax_errors::NO_LOCKS;
 use crate::functions;
 use crate::syntax::literal;
@@ -163,7 +164,7 @@ impl walk::Change for Clauses {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         match factor {
             TableFactor::Table {
-                name: _,
+                name,
                 alias: known_as,
                 args: _,
                 with_hints,
@@ -174,6 +175,9 @@ impl walk::Change for Clauses {
                 sample,
                 index_hints,
             } => {
+                if matches!(Relation::named(name), Ok(Relation::Whole(_))) {
+                    return Err(in_no_schema(name));
+                }
                 refuse(sample.is_some(), "TABLESAMPLE")?;
                 refuse(*with_ordinality, "WITH ORDINALITY")?;
                 refuse(!with_hints.is_empty() || !index_hints.is_empty(), "a hint behind a table")?;

@@ -8,11 +8,12 @@ use crate::front::check_text;
 use crate::front::ddl_alter::{alter_index, alter_table, comment};
 use crate::front::ddl_column::{column, hidden_key};
 use crate::front::ddl_constraint;
-use crate::front::ddl_routine::{ROUTINES, alter_routine, create_routine, routine_kind, skip_signature};
+use crate::front::ddl_routine::{ROUTINES, alter_routine, create_routine, routine_kind};
 use crate::front::ddl_sequence::create_sequence;
 use crate::front::ddl_table_as::{create_table_as, is_table_as};
 use crate::front::ddl_view::create_view;
 use crate::front::parse::Source;
+use crate::front::signature::RoutineName;
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, SchemaAction, SchemaStatement, TableClauses,
 };
@@ -39,8 +40,8 @@ pub(super) fn schema_statement(source: &mut Source) -> Result<SchemaStatement> {
         return drop(source);
     }
     if source.take_word("ALTER") {
-        if ROUTINES.into_iter().any(|kind| source.take_word(kind)) {
-            return alter_routine(source);
+        if let Some(kind) = ROUTINES.into_iter().find(|kind| source.take_word(kind)) {
+            return alter_routine(source, kind);
         }
         if source.take_word("INDEX") {
             return alter_index(source);
@@ -139,11 +140,15 @@ fn drop(source: &mut Source) -> Result<SchemaStatement> {
     }
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let is_routine = ROUTINES.contains(&kind);
-    let mut names = Vec::new();
+    let (mut names, mut actions) = (Vec::new(), Vec::new());
     loop {
-        names.push(source.object_name()?);
-        if is_routine {
-            skip_signature(source)?;
+        let name = source.object_name()?;
+        match is_routine {
+            true => {
+                let name = RoutineName::parse(source, kind, name.text)?;
+                actions.push(SchemaAction::DropRoutine { name, if_exists });
+            }
+            false => names.push(name),
         }
         if !source.parser.consume_token(&Token::Comma) {
             break;
@@ -161,10 +166,10 @@ fn drop(source: &mut Source) -> Result<SchemaStatement> {
         "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists },
         "VIEW" => SchemaAction::DropView { name, if_exists, cascade },
         "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
-        _ if is_routine => SchemaAction::DropRoutine { name, if_exists },
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
-    Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, names.into_iter().map(action).collect())? })
+    actions.extend(names.into_iter().map(action));
+    Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, actions)? })
 }
 
 fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {

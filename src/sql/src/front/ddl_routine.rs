@@ -1,7 +1,9 @@
 //! CREATE, ALTER and DROP of procedures and functions, and CALL.
 
+use crate::front::clauses;
 use crate::front::ddl::finish;
 use crate::front::parse::Source;
+use crate::front::signature::RoutineName;
 use crate::front::statement::{Call, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
@@ -156,27 +158,10 @@ fn parameters(source: &mut Source) -> Result<Vec<Parameter>> {
     })
 }
 
-/// Consumes the types of the parameters, which tools write behind a name: there is one procedure of a name.
-pub(super) fn skip_signature(source: &mut Source) -> Result<()> {
-    if source.parser.peek_token_ref().token != Token::LParen {
-        return Ok(());
-    }
-    let mut depth = 0;
-    loop {
-        match source.parser.next_token().token {
-            Token::LParen => depth += 1,
-            Token::RParen if depth == 1 => return Ok(()),
-            Token::RParen => depth -= 1,
-            Token::EOF => return source.expected(")"),
-            _ => {}
-        }
-    }
-}
-
-/// Parses `ALTER PROCEDURE name RENAME TO name`, of which the first two words are consumed.
-pub(super) fn alter_routine(source: &mut Source) -> Result<SchemaStatement> {
-    let name = source.object_name()?;
-    skip_signature(source)?;
+/// Parses `ALTER PROCEDURE name RENAME TO name`, of which the first two words are consumed; `kind` is the second.
+pub(super) fn alter_routine(source: &mut Source, kind: &str) -> Result<SchemaStatement> {
+    let name = source.object_name()?.text;
+    let name = RoutineName::parse(source, kind, name)?;
     let at = source.here();
     if !source.take_word("RENAME") {
         return Err(source
@@ -199,7 +184,9 @@ pub(super) fn call(source: &mut Source) -> Result<Statement> {
             name = Some(source.name()?);
             source.parser.next_token();
         }
-        Ok((name, source.ask(Parser::parse_expr)?))
+        let mut value = source.ask(Parser::parse_expr)?;
+        clauses::check(&mut value, false)?;
+        Ok((name, value))
     })?;
     let is_named = |argument: &(Option<_>, _)| argument.0.is_some();
     if arguments.iter().skip_while(|argument| !is_named(argument)).any(|argument| !is_named(argument)) {

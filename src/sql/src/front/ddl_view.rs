@@ -23,6 +23,9 @@ pub(super) fn create_view(source: &mut Source, replace: bool) -> Result<SchemaSt
         columns = source.ask(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
         source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
+    if source.take_word("WITH") {
+        options(source)?;
+    }
     source.expect_word("AS")?;
     let mut query = source.ask(Parser::parse_query)?;
     clauses::check(&mut query, false)?;
@@ -34,4 +37,25 @@ pub(super) fn create_view(source: &mut Source, replace: bool) -> Result<SchemaSt
     }
     balance(&mut query);
     finish(source, SchemaAction::CreateView { name, columns, query, replace })
+}
+
+/// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a barrier to a reader who may not read
+/// its tables, and other readers have nothing to learn.
+fn options(source: &mut Source) -> Result<()> {
+    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    loop {
+        let name = source.name()?;
+        let value = match source.parser.consume_token(&Token::Eq) {
+            true => source.parser.next_token().to_string().trim_matches('\'').to_lowercase(),
+            false => "true".into(),
+        };
+        match (name.text.as_str(), value.as_str()) {
+            ("security_barrier", "true" | "on" | "1") => {}
+            ("security_barrier" | "security_invoker", "false" | "off" | "0") => {}
+            _ => return Err(source.unsupported(&format!("{} = {value} of a view", name.text), name.at)),
+        }
+        if !source.parser.consume_token(&Token::Comma) {
+            return source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()));
+        }
+    }
 }

@@ -1,9 +1,9 @@
 //! A cluster in which schema changes are only noted, so that each statement of a text is compiled and checked on what
 //! those before it make. Its tables have no rows: masters look at the real ones when the batch is pending.
 
-use crate::cluster::{Cluster, Frames, Moment, RowChange, Scan, ScanRequest, Schema, TupleBatch};
+use crate::cluster::{Cluster, Frames, Moment, NeedsIn, RowChange, Scan, ScanRequest, Schema, TupleBatch};
 use async_trait::async_trait;
-use model::{Error, Need, ReplicasetName, Result, Routine, SchemaChange, Table};
+use model::{Error, Need, ReplicasetName, Result, Routine, SchemaChange, Table, TableId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -54,8 +54,21 @@ impl Cluster for Draft {
         self.cluster.is_admin()
     }
 
+    fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
+        self.judge(&needs(&*self.schema())?)
+    }
+
     fn judge(&self, needs: &[Need]) -> Result<()> {
         self.schema().judge(needs)
+    }
+
+    /// No scan of a draft returns a row.
+    fn check_scans(&self, _: &[TableId]) -> Result<()> {
+        Ok(())
+    }
+
+    fn asked_by(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
+        Err(Error::internal("a draft of the schema runs a routine"))
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {

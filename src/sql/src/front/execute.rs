@@ -5,7 +5,7 @@
 //! carried out like any other.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::cache::StatementCache;
+use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::front::change::{ChangeLimits, Changed, Changer, InsertRows};
 use crate::front::explain;
 use crate::front::numbers;
@@ -231,7 +231,7 @@ impl Executor {
                         return Err(error);
                     }
                 }
-                result => return result,
+                result => return result.map_err(|error| secrets::without_excerpt(text, error)),
             }
         }
     }
@@ -265,7 +265,7 @@ impl Executor {
             return Ok(known.clone());
         }
         let parsed = Arc::new(parse_with(text, &self.limits.text)?);
-        if secrets::has_secret(text) {
+        if text.len() > TEXT_BYTES_MAX || secrets::has_secret(text) {
             return Ok(parsed);
         }
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(text, 0, parsed.clone());
@@ -299,7 +299,7 @@ pub(super) struct Execution<'a> {
 impl Execution<'_> {
     pub(super) async fn statement(&self, statement: &Statement) -> Result<Answer> {
         if !self.cluster.is_admin() {
-            self.cluster.admit(rights::needs(statement, &*self.cluster.schema())?)?;
+            self.cluster.admit(&|schema| rights::needs(statement, schema))?;
         }
         match statement {
             Statement::Query(query) => self.rows(self.bound(query).await?).await,

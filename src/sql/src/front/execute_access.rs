@@ -1,10 +1,13 @@
 //! Changes of users, roles and rights on a worker thread.
 
+use crate::cluster::Schema;
 use crate::front::asker::ASKER;
 use crate::front::execute::{Answer, Execution};
+use crate::front::signature::RoutineName;
 use crate::front::statement::{AccessStatement, Password, SchemaAction};
 use crate::syntax::Name;
 use model::{AccessChange, Code, Error, Result, Target, Value, Verifier};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use wire::verifier;
 
@@ -19,52 +22,22 @@ impl Execution<'_> {
         if let Some(password) = &statement.password {
             let made = self.verifier(password)?;
             match &mut change {
-                AccessChange::CreateRole { verifier, .. } => *verifier = Some(made),
-                AccessChange::AlterRole { verifier, .. } => *verifier = Some(Some(made)),
+                AccessChange::CreateRole { verifier, .. } | AccessChange::AlterRole { verifier, .. } => {
+                    *verifier = Some(made)
+                }
                 other => return Err(Error::internal(format!("{} takes no password", other.describe()))),
             }
         }
+        let schema = self.cluster.schema();
+        statement.routines.iter().try_for_each(|routine| routine.check(&*schema))?;
         if let (Some(cascade), AccessChange::RevokeAll { from }) = (statement.drops_owned, &change) {
-            for role in from {
-                self.drop_owned(role, cascade).await?;
-            }
+            // Nothing is dropped if the second half would be refused.
+            schema.check_access_change(&change)?;
+            self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
         }
         self.within.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
         Ok(Answer::Count(0))
-    }
-
-    /// Drops what a role owns, one after another: first what reads others.
-    async fn drop_owned(&self, role: &str, cascade: bool) -> Result<()> {
-        let schema = self.cluster.schema();
-        let (mut owned, mut ordered) = (schema.owned_by(role), Vec::new());
-        while !owned.is_empty() {
-            let is_read = |target: &Target| {
-                let Target::Table(name) = target else { return false };
-                let reads = |other: &Target| {
-                    let Target::Table(other) = other else { return false };
-                    schema.view(other).is_some_and(|view| view.uses.contains(name))
-                };
-                owned.iter().any(reads)
-            };
-            // Views never read one another in a circle.
-            let at = owned.iter().position(|target| !is_read(target)).unwrap_or(0);
-            ordered.push(owned.remove(at));
-        }
-        for target in ordered {
-            let name = |text: String| Name { text, at: None };
-            let action = match target {
-                Target::Table(text) if schema.view(&text).is_some() => {
-                    SchemaAction::DropView { name: name(text), if_exists: true, cascade }
-                }
-                Target::Table(text) => SchemaAction::DropTable { table: name(text), if_exists: true, cascade },
-                Target::Sequence(text) => SchemaAction::DropSequence { name: name(text), if_exists: true },
-                Target::Routine(text) => SchemaAction::DropRoutine { name: name(text), if_exists: true },
-                _ => continue,
-            };
-            self.change(&action, None, self.deadline).await?;
-        }
-        Ok(())
     }
 
     /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
@@ -89,7 +62,7 @@ impl Execution<'_> {
                 if text.len() > PASSWORD_BYTES_MAX {
                     return invalid(format!("the password is longer than {PASSWORD_BYTES_MAX} bytes"));
                 }
-                verifier::of_password(text, &self.cluster.random()?)?
+                verifier::of_password(text.as_bytes(), &self.cluster.random()?)?
             }
         };
         if password.scram_only {
@@ -97,4 +70,36 @@ impl Execution<'_> {
         }
         Ok(made)
     }
+}
+
+/// The drops of all that these roles own, each before the objects that it depends on.
+fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
+    let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let name = |text: String| Name { text, at: None };
+    for target in roles.iter().collect::<BTreeSet<_>>().into_iter().flat_map(|role| schema.owned_by(role)) {
+        match target {
+            Target::Table(text) if schema.view(&text).is_some() => _ = views.insert(text),
+            Target::Table(text) => tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade }),
+            Target::Sequence(text) => others.push(SchemaAction::DropSequence { name: name(text), if_exists: true }),
+            Target::Routine(text) => {
+                let name = RoutineName { text, kind: None, types: None };
+                others.push(SchemaAction::DropRoutine { name, if_exists: true });
+            }
+            _ => {}
+        }
+    }
+    let mut drops = Vec::new();
+    // Views never read one another in a circle, so each round takes some.
+    while !views.is_empty() {
+        let read: BTreeSet<String> =
+            views.iter().filter_map(|view| schema.view(view)).flat_map(|view| view.uses.clone()).collect();
+        let unread: BTreeSet<String>;
+        (views, unread) = views.into_iter().partition(|view| read.contains(view));
+        drops.extend(unread.into_iter().map(|view| SchemaAction::DropView {
+            name: name(view),
+            if_exists: true,
+            cascade,
+        }));
+    }
+    [drops, tables, others].concat()
 }

@@ -12,7 +12,8 @@ use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, Sche
 use crate::front::views;
 use crate::syntax::{self, Name};
 use model::routine::{Language, RoutineKind};
-use model::{Code, Column, ColumnType, Error, Result, SchemaChange, Target, View};
+use model::schema::BATCH_CHANGES_MAX;
+use model::{Code, Column, ColumnType, Error, Need, Result, Rights, SchemaChange, Target, View};
 use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,6 +34,14 @@ impl Execution<'_> {
             actions => self.together(actions, deadline).await?,
         }
         Ok(Answer::Count(0))
+    }
+
+    /// Drops objects: as one batch where it can hold them, otherwise one by one after all of them were tried.
+    pub(super) async fn drop_all(&self, drops: &[SchemaAction]) -> Result<()> {
+        match self.cluster.schema().takes_batches() && drops.len() <= BATCH_CHANGES_MAX {
+            true => self.together(drops, self.deadline).await,
+            false => self.singly(drops, self.deadline).await,
+        }
     }
 
     /// Carries out actions as one batch.
@@ -73,7 +82,7 @@ impl Execution<'_> {
         Ok(draft.batch())
     }
 
-    /// DROP of several things while older instances know no batches.
+    /// DROP of several things without a batch.
     async fn singly(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
         self.drafted(drops, deadline).await?;
         for (done, action) in drops.iter().enumerate() {
@@ -155,6 +164,7 @@ impl Execution<'_> {
         }
         let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC, quoted(&view.name)))?;
         let planned = async {
+            self.cluster.judge(&[Need { on: Target::Table(view.name.clone()), rights: Rights::SELECT }])?;
             views::expand(&mut probe, &*schema)?;
             self.executor.engine.query(self.cluster, self.input(probe)).await
         };
@@ -185,7 +195,7 @@ impl Execution<'_> {
         deadline: Instant,
     ) -> Result<u64> {
         // Others must not learn whether there are rows.
-        self.cluster.require_ownership(&Target::Table(table.text.clone()))?;
+        self.cluster.schema().require_ownership(&Target::Table(table.text.clone()))?;
         let known = self.cluster.schema().table(&table.text);
         let is_new = known.is_some_and(|known| known.column_position(&column.name).is_none());
         if is_new && self.has_rows(&table.text).await? {
@@ -217,6 +227,7 @@ impl Execution<'_> {
     }
 
     async fn has_rows(&self, table: &str) -> Result<bool> {
+        self.cluster.judge(&[Need { on: Target::Table(table.to_owned()), rights: Rights::SELECT }])?;
         let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC, quoted(table)))?;
         let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
         while let Some(rows) = stream.next_values().await? {
@@ -248,6 +259,7 @@ impl Execution<'_> {
         if !with_data {
             return Ok(0);
         }
+        self.cluster.judge(&[Need { on: Target::Table(name.text.clone()), rights: Rights::INSERT }])?;
         let insert = Statement::Insert(Insert {
             table: name.clone(),
             alias: None,

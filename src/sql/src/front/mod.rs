@@ -45,6 +45,7 @@ pub mod scan;
 pub mod schema_change;
 mod seconds;
 pub mod secrets;
+pub mod signature;
 pub mod statement;
 mod submit;
 mod syntax_errors;

@@ -1,11 +1,48 @@
 //! Names of a statement looked up in the schema, with the nearest name as a hint and the place in the text.
 
-use crate::cluster::Schema;
+use crate::cluster::{INFORMATION_SCHEMA, Schema, WHOLE_TABLE};
 use crate::syntax::position::error_at;
-use crate::syntax::{Name, PUBLIC};
+use crate::syntax::{Name, PUBLIC, fold};
 use model::error::nearest;
 use model::{Code, Error, Result, Table};
+use sqlparser::ast::{ObjectName, ObjectNamePart};
 use std::sync::Arc;
+
+/// The meaning of a name in FROM. Authorization, views and procedures all read such names through `Relation::named`.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Relation {
+    /// A common table expression if one of this name is in scope, otherwise as `Public`.
+    Unqualified(Name),
+    /// A table, a view or a system table.
+    Public(Name),
+    /// A table with its hidden columns. Only our own queries have it: the parser refuses it.
+    Whole(Name),
+    /// A view of `information_schema`, which every user may read.
+    Information,
+}
+
+impl Relation {
+    /// Errors: `NoSuchTable` for a name in any other schema.
+    pub fn named(name: &ObjectName) -> Result<Self> {
+        match &name.0[..] {
+            [ObjectNamePart::Identifier(table)] => Ok(Self::Unqualified(fold(table))),
+            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold(schema).text {
+                PUBLIC => Ok(Self::Public(fold(table))),
+                WHOLE_TABLE => Ok(Self::Whole(fold(table))),
+                INFORMATION_SCHEMA => Ok(Self::Information),
+                _ => Err(in_no_schema(name)),
+            },
+            _ => Err(in_no_schema(name)),
+        }
+    }
+}
+
+/// The error of a name whose schema does not exist.
+pub(super) fn in_no_schema(name: &ObjectName) -> Error {
+    let parts: Vec<String> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold(part).text).collect();
+    Error::new(Code::NoSuchTable, format!("table \"{}\" does not exist", parts.join(".")))
+        .with_hint("there are no schemas: write the name of the table alone")
+}
 
 /// A schema and the text whose names are looked up in it.
 #[derive(Clone, Copy)]

@@ -11,7 +11,10 @@ use crate::front::{submit, views};
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
 use model::{Error, Need, Result, Rights, Target};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr, TableWithJoins, With};
+use sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
+    TableWithJoins, With,
+};
 
 /// The rights that who sends the statement needs. Those for changes of the schema are judged where they are made.
 ///
@@ -116,14 +119,17 @@ impl Needs<'_> {
 
     fn update(&mut self, update: &Update) -> Result<()> {
         let assigned: Vec<&Expr> = values(&update.assignments).collect();
-        let reads = update.selection.is_some() || update.returning.is_some() || assigned.iter().any(|e| has_name(e));
+        let reads = update.selection.is_some()
+            || update.returning.is_some()
+            || assigned.iter().any(|value| has_name(*value))
+            || may_read_target(&update.from)?;
         self.add(table(&update.table), if reads { Rights::UPDATE.with(Rights::SELECT) } else { Rights::UPDATE });
         let expressions = assigned.into_iter().chain(&update.selection).collect();
         self.expressions(update.with.as_ref(), &update.from, update.returning.as_ref(), expressions)
     }
 
     fn delete(&mut self, delete: &Delete) -> Result<()> {
-        let reads = delete.selection.is_some() || delete.returning.is_some();
+        let reads = delete.selection.is_some() || delete.returning.is_some() || may_read_target(&delete.using)?;
         self.add(table(&delete.table), if reads { Rights::DELETE.with(Rights::SELECT) } else { Rights::DELETE });
         let expressions = delete.selection.iter().collect();
         self.expressions(delete.with.as_ref(), &delete.using, delete.returning.as_ref(), expressions)
@@ -138,18 +144,51 @@ fn values(assignments: &[Assignment]) -> impl Iterator<Item = &Expr> {
     assignments.iter().filter_map(|(_, value)| value.as_ref())
 }
 
-/// Whether an expression may read a column.
-fn has_name(expr: &Expr) -> bool {
+/// Whether a part of a statement may read a column, by its name or as `table.*`.
+fn has_name(tree: &impl walk::Tree) -> bool {
     struct Finder(bool);
     impl walk::Read for Finder {
+        fn enter_select(&mut self, select: &Select) -> Result<()> {
+            self.0 |= select.projection.iter().any(|item| matches!(item, SelectItem::QualifiedWildcard(..)));
+            Ok(())
+        }
+
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            self.0 |= matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+            let is_row = |arg: &FunctionArg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)));
+            self.0 |= match expr {
+                Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::QualifiedWildcard(..) => true,
+                Expr::Function(call) => {
+                    matches!(&call.args, FunctionArguments::List(list) if list.args.iter().any(is_row))
+                }
+                _ => false,
+            };
             Ok(())
         }
     }
     let mut finder = Finder(false);
-    let _ = walk::read(expr, &mut finder);
+    let _ = walk::read(tree, &mut finder);
     finder.0
+}
+
+/// Whether FROM of an UPDATE, or USING of a DELETE, may read the changed table: lateral items can see it.
+fn may_read_target(from: &[TableWithJoins]) -> Result<bool> {
+    struct Finder(bool);
+    impl walk::Change for Finder {
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            self.0 |= !matches!(
+                factor,
+                TableFactor::Table { args: None, .. }
+                    | TableFactor::Derived { lateral: false, .. }
+                    | TableFactor::NestedJoin { .. }
+            );
+            Ok(())
+        }
+    }
+    let mut lateral = Finder(false);
+    for item in from {
+        walk::change(&mut item.clone(), &mut lateral)?;
+    }
+    Ok(lateral.0 && from.iter().any(has_name))
 }
 
 /// The sequences that `nextval` names.
@@ -179,6 +218,15 @@ mod tests {
             .collect();
         needs.sort();
         needs.join("; ")
+    }
+
+    #[test]
+    fn a_name_in_an_unknown_schema_is_refused() {
+        let schema = MemoryCluster::new(1).node(0).schema();
+        for name in ["hr.t", "\"PUBLIC\".t", "db.public.t", "\"pico$whole\".t"] {
+            let needs = parse(&format!("SELECT * FROM {name}")).and_then(|parsed| needs(&parsed.statement, &*schema));
+            assert_eq!(needs.unwrap_err().code, model::Code::NoSuchTable, "{name}");
+        }
     }
 
     #[test]
@@ -214,6 +262,12 @@ mod tests {
             ("UPDATE t SET a = 1", "t UPDATE"),
             ("UPDATE t SET a = a + 1", "t SELECT, UPDATE"),
             ("UPDATE t SET a = (SELECT 1 FROM u) FROM v WHERE t.a = v.a", "t SELECT, UPDATE; u SELECT; v SELECT"),
+            ("UPDATE t SET a = json_build_array(t.*)", "t SELECT, UPDATE"),
+            ("UPDATE t SET a = (SELECT t.*)", "t SELECT, UPDATE"),
+            ("UPDATE t SET a = 1 FROM u JOIN v ON u.a = v.a", "t UPDATE; u SELECT; v SELECT"),
+            ("UPDATE t SET a = 1 FROM LATERAL (SELECT t.b) x", "t SELECT, UPDATE"),
+            ("DELETE FROM t USING unnest(ARRAY[t.a]) x", "t SELECT, DELETE"),
+            ("SELECT * FROM information_schema.tables", ""),
             ("DELETE FROM t", "t DELETE"),
             ("WITH w AS (SELECT * FROM u) DELETE FROM t USING w WHERE t.a = w.a", "t SELECT, DELETE; u SELECT"),
             ("DELETE FROM t RETURNING (SELECT 1 FROM u)", "t SELECT, DELETE; u SELECT"),

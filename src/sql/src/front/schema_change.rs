@@ -120,9 +120,13 @@ fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<S
             SchemaChange::CreateRoutine { routine: routine.clone(), replace: *replace }
         }
         SchemaAction::RenameRoutine { name, to } => {
+            name.check(names.schema)?;
             SchemaChange::RenameRoutine { name: name.text.clone(), to: to.text.clone() }
         }
-        SchemaAction::DropRoutine { name, .. } => SchemaChange::DropRoutine { name: name.text.clone() },
+        SchemaAction::DropRoutine { name, .. } => {
+            name.check(names.schema)?;
+            SchemaChange::DropRoutine { name: name.text.clone() }
+        }
     })
 }
 

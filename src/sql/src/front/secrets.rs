@@ -1,12 +1,19 @@
-//! Texts that may hold a password, which nobody may see who reads errors, logs or lists of statements.
+//! Passwords in the texts of statements, which nobody may see who reads errors, logs or lists of statements.
 //!
-//! They are told by how they begin: `CREATE` or `ALTER` of anything that is not known to be without one. So a mistyped
-//! `ALTER USR a PASSWORD '...'` is one, and a query of a column called password is not.
+//! A text is read with the parser's tokenizer, so comments and literals are never taken for statements. It may hold a
+//! password if it is about users, in the body of a block or routine too, and also when it is mistyped: `ALTER USR a
+//! PASSWORD '...'` is such a text, and a query of a column called password is not. Its literals are masked then. Its
+//! statements stay readable, so that none can be hidden from the audit by looking like one about users.
 
+use crate::front::parse::word_is;
+use crate::syntax::dialect::PicodataDialect;
 use model::Error;
+use model::error::nearest;
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use std::ops::Range;
 
-/// What CREATE and ALTER make without passwords.
-const WITHOUT: [&str; 12] = [
+/// The kinds of objects that CREATE and ALTER take without passwords.
+const WITHOUT: [&str; 14] = [
     "table",
     "index",
     "unique",
@@ -19,66 +26,176 @@ const WITHOUT: [&str; 12] = [
     "or",
     "temporary",
     "temp",
+    "tier",
+    "rule",
 ];
-const SHOWN_WORDS: usize = 3;
+/// Words that a statement can follow, besides a semicolon.
+const BEFORE_STATEMENT: [&str; 6] = ["begin", "then", "else", "loop", "explain", "analyze"];
+/// Words that a password follows.
+const BEFORE_PASSWORD: [&str; 2] = ["password", "identified"];
+/// How deep literals are read as statements: the body of a block, and a statement that it builds.
+const DEPTH_MAX: usize = 2;
 
-/// The text behind spaces and comments.
-fn trimmed(text: &str) -> &str {
-    let mut text = text.trim_start();
-    loop {
-        let behind = match text {
-            _ if text.starts_with("--") => text.split_once('\n').map(|(_, behind)| behind),
-            _ if text.starts_with("/*") => text.split_once("*/").map(|(_, behind)| behind),
-            _ => return text,
-        };
-        text = behind.unwrap_or("").trim_start();
-    }
+/// A text with its tokens, as far as it has any.
+struct Lexed<'a> {
+    text: &'a str,
+    /// Without white space and comments.
+    tokens: Vec<TokenWithSpan>,
+    /// The bytes of each token.
+    ranges: Vec<Range<usize>>,
+    /// Where the tokens end: before the end of the text when a literal or a comment is not closed.
+    end: usize,
 }
 
-/// Where a statement with a password may go on behind its first words.
-fn secret_at(text: &str) -> Option<usize> {
-    let mut start = 0;
-    loop {
-        let statement = trimmed(&text[start..]);
-        let mut words = statement.split_ascii_whitespace();
-        let is = |word: Option<&str>, others: &[&str]| {
-            word.is_some_and(|word| others.iter().any(|other| other.eq_ignore_ascii_case(word)))
-        };
-        if is(words.next(), &["create", "alter"]) && !is(words.next(), &WITHOUT) {
-            let mut end = text.len() - statement.len();
-            for _ in 0..SHOWN_WORDS {
-                let rest = &text[end..];
-                let word = rest.find(|c: char| !c.is_ascii_whitespace()).unwrap_or(rest.len());
-                end += word + rest[word..].find(|c: char| c.is_ascii_whitespace()).unwrap_or(rest.len() - word);
+impl<'a> Lexed<'a> {
+    fn new(text: &'a str) -> Self {
+        let mut all = Vec::new();
+        let is_whole = Tokenizer::new(&PicodataDialect, text).tokenize_with_location_into_buf(&mut all).is_ok();
+        let (mut chars, mut place) = (text.chars(), Location::new(1, 1));
+        let mut offset = |of: Location| {
+            while place < of
+                && let Some(next) = chars.next()
+            {
+                place = if next == '\n' {
+                    Location::new(place.line + 1, 1)
+                } else {
+                    Location::new(place.line, place.column + 1)
+                };
             }
-            return Some(end);
+            text.len() - chars.as_str().len()
+        };
+        let (mut tokens, mut ranges, mut end) = (Vec::new(), Vec::new(), 0);
+        for token in all {
+            let range = offset(token.span.start)..offset(token.span.end);
+            end = range.end;
+            if !matches!(token.token, Token::Whitespace(_)) {
+                tokens.push(token);
+                ranges.push(range);
+            }
         }
-        start += text[start..].find(';')? + 1;
+        Self { text, tokens, ranges, end: if is_whole { text.len() } else { end } }
+    }
+
+    fn is_any(&self, at: usize, words: &[&str]) -> bool {
+        words.iter().any(|word| word_is(self.tokens.get(at), word))
+    }
+
+    /// The value of a string literal.
+    fn literal(&self, at: usize) -> Option<&str> {
+        match &self.tokens.get(at)?.token {
+            Token::DollarQuotedString(quoted) => Some(&quoted.value),
+            Token::SingleQuotedString(text)
+            | Token::EscapedStringLiteral(text)
+            | Token::UnicodeStringLiteral(text)
+            | Token::NationalStringLiteral(text)
+            | Token::HexStringLiteral(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The body of a block or a routine, if this token is one.
+    fn body(&self, at: usize) -> Option<&str> {
+        self.literal(at).filter(|_| self.is_any(at.wrapping_sub(1), &["do", "as", "plpgsql"]))
+    }
+
+    /// Whether a statement about users begins here, perhaps with a mistyped word.
+    fn begins_user_statement(&self, at: usize) -> bool {
+        let follows_end = at == 0 || self.tokens[at - 1].token == Token::SemiColon;
+        if !follows_end && !self.is_any(at - 1, &BEFORE_STATEMENT) {
+            return false;
+        }
+        if self.is_any(at, &["create", "alter"]) {
+            return !self.is_any(at + 1, &WITHOUT);
+        }
+        let is_mistyped = || nearest(&self.text[self.ranges[at].clone()].to_lowercase(), ["create", "alter"]).is_some();
+        self.is_any(at + 1, &["user", "role"]) && self.ranges[at].len() < 16 && is_mistyped()
+    }
+
+    fn is_about_users(&self, depth: usize) -> bool {
+        (0..self.tokens.len()).any(|at| {
+            let inner = if depth == 0 { self.body(at) } else { self.literal(at) };
+            self.begins_user_statement(at)
+                || self.is_any(at, &BEFORE_PASSWORD) && (self.literal(at + 1).is_some() || self.is_any(at + 1, &["by"]))
+                || inner.is_some_and(|inner| depth < DEPTH_MAX && Lexed::new(inner).is_about_users(depth + 1))
+        }) || self.end < self.text.len() && self.is_any(self.tokens.len().wrapping_sub(1), &BEFORE_PASSWORD)
+            || depth == 0 && self.unclosed_body().is_some_and(|body| Lexed::new(body).is_about_users(1))
+    }
+
+    /// The rest of a text whose last literal is not closed, without its opening quote.
+    fn unclosed_body(&self) -> Option<&'a str> {
+        let rest = &self.text[self.end..];
+        rest.strip_prefix('\'').or_else(|| Some(rest.strip_prefix('$')?.split_once('$')?.1))
+    }
+
+    /// The text with its secrets masked; adds them to `secrets`.
+    fn masked(&self, is_body: bool, secrets: &mut Vec<String>) -> String {
+        // A text that begins with a statement about users runs nothing else, so all of its end can go: a password
+        // with wrong quotes is several tokens.
+        let mut may_cut = !is_body && !self.tokens.is_empty() && self.begins_user_statement(0);
+        let (mut shown, mut copied, mut end) = (String::new(), 0, self.end);
+        for (at, range) in self.ranges.iter().enumerate() {
+            let token = &self.tokens[at].token;
+            may_cut &= *token != Token::SemiColon;
+            let follows_keyword = self.is_any(at.wrapping_sub(1), &BEFORE_PASSWORD)
+                && !matches!(token, Token::Placeholder(_))
+                && !self.is_any(at, &["null"]);
+            let is_word = matches!(token, Token::Word(_) | Token::Number(..)) && !self.is_any(at, &["by", "from"]);
+            let mask = match self.body(at).filter(|_| !is_body) {
+                _ if may_cut && (follows_keyword || self.literal(at).is_some()) => {
+                    end = range.start;
+                    break;
+                }
+                Some(body) => format!("$${}$$", Lexed::new(body).masked(true, secrets)),
+                None if self.literal(at).is_some() || follows_keyword && is_word => {
+                    secrets.push(self.text[range.clone()].to_owned());
+                    "'...'".into()
+                }
+                None => continue,
+            };
+            shown.extend([&self.text[copied..range.start], &mask]);
+            copied = range.end;
+        }
+        shown.push_str(&self.text[copied..end]);
+        if end < self.text.len() {
+            secrets.push(self.text[end..].to_owned());
+            shown.push_str("...");
+        }
+        shown
     }
 }
 
-/// Whether a text is to be forgotten as soon as it was carried out.
+/// Whether a text may hold a password, and is to be forgotten as soon as it was carried out.
 pub fn has_secret(text: &str) -> bool {
-    secret_at(text).is_some()
+    Lexed::new(text).is_about_users(0)
 }
 
-/// The text as it may be shown.
+/// The text as it may be shown. Takes time in proportion to its length.
 pub fn shown(text: &str) -> String {
-    match secret_at(text).filter(|at| *at < text.trim_end().len()) {
-        Some(at) => text[..at].to_owned() + " ...",
-        None => text.to_owned(),
+    let lexed = Lexed::new(text);
+    if lexed.is_about_users(0) { lexed.masked(false, &mut Vec::new()) } else { text.to_owned() }
+}
+
+/// An error of a statement, without the excerpt of its text if that may hold a password.
+pub fn without_excerpt(text: &str, error: Error) -> Error {
+    match error.message.split_once('\n') {
+        Some((first, _)) if has_secret(text) => Error { message: first.to_owned(), ..error.clone() },
+        _ => error,
     }
 }
 
-/// An error about a text, without the part of it that the error shows.
+/// The same for an error of the parser, which also quotes the token that it did not expect.
 pub fn hide(text: &str, error: Error) -> Error {
-    let Some(at) = secret_at(text) else { return error };
+    let (lexed, mut secrets) = (Lexed::new(text), Vec::new());
+    if !lexed.is_about_users(0) {
+        return error;
+    }
+    let shown = lexed.masked(false, &mut secrets);
     let first = error.message.lines().next().unwrap_or_default();
     // Whatever stands in quotes or between blanks may be the password, and the error may name it.
-    let secret = |part: &str| part.len() > 1 && !is_word(part) && first.contains(part);
-    let mut parts = text[at..].split(|c: char| c == '\'' || c == '"' || c == '$' || c.is_whitespace());
-    let message = match parts.any(secret) {
-        true => format!("the statement is not valid behind \"{}\"", text[..at].trim()),
+    let is_named = |part: &str| part.len() > 1 && !is_word(part) && first.contains(part);
+    let mut parts = secrets.iter().flat_map(|secret| secret.split(|c: char| "'\"$".contains(c) || c.is_whitespace()));
+    let message = match parts.any(is_named) {
+        true => format!("the statement is not valid: {}", shown.trim().chars().take(200).collect::<String>()),
         false => first.to_owned(),
     };
     Error { message, ..error }
@@ -115,28 +232,74 @@ fn is_word(part: &str) -> bool {
 mod tests {
     use super::*;
     use model::Code;
+    use proptest::prelude::*;
 
     #[test]
-    fn statements_about_users_are_shown_without_their_end() {
+    fn passwords_are_masked() {
         for (text, as_shown) in [
-            ("CREATE USER a PASSWORD 'x' LOGIN", "CREATE USER a ..."),
-            ("create user a", "create user a"),
-            ("/* x */ ALTER\n  USR a PASSWORD $$x$$", "/* x */ ALTER\n  USR a ..."),
-            ("BEGIN; CREATE USER a IDENTIFIED BY 'x'; COMMIT", "BEGIN; CREATE USER a ..."),
-            ("SELECT password, created FROM users", "SELECT password, created FROM users"),
-            ("CREATE TABLE users (password TEXT)", "CREATE TABLE users (password TEXT)"),
-            ("ALTER", "ALTER"),
+            ("CREATE USER a PASSWORD 'x' LOGIN", "CREATE USER a PASSWORD ..."),
+            ("ALTER USER a PASSWORD x!y; z", "ALTER USER a PASSWORD ..."),
+            ("ALTER USER a PASSWORD 'x", "ALTER USER a PASSWORD ..."),
+            ("/* \u{e4}; */ ALTER\r\n  USR a PASWORD $$x$$", "/* \u{e4}; */ ALTER\r\n  USR a PASWORD ..."),
+            ("CRATE USER a PASSWORD x", "CRATE USER a PASSWORD ..."),
+            ("EXPLAIN CREATE USER a PASSWORD 'x'", "EXPLAIN CREATE USER a PASSWORD '...'"),
+            ("BEGIN; CREATE USER a IDENTIFIED BY 'x'; END", "BEGIN; CREATE USER a IDENTIFIED BY '...'; END"),
+            ("DO $b$ BEGIN CREATE USER a PASSWORD 'x'; END $b$", "DO $$ BEGIN CREATE USER a PASSWORD '...'; END $$"),
+            ("DO $$ BEGIN CREATE USER a PASSWORD 'x'; END", "DO ..."),
+            ("DO 'BEGIN ALTER USER a PASSWORD ''x''; END'", "DO $$BEGIN ALTER USER a PASSWORD '...'; END$$"),
+            (
+                "DO $$ BEGIN EXECUTE format('CREATE USER a PASSWORD %L', 'x'); END $$",
+                "DO $$ BEGIN EXECUTE format('...', '...'); END $$",
+            ),
         ] {
             assert_eq!(shown(text), as_shown);
+            assert!(has_secret(text), "{text}");
         }
+        assert!(!shown("\u{feff}CREATE USER a PASSWORD 'geheim'").contains("geheim"));
+    }
+
+    #[test]
+    fn other_texts_are_shown_whole() {
+        for text in [
+            "SELECT password, created FROM users WHERE role = 'x'",
+            "SELECT role FROM t WHERE a = 'x'",
+            "CREATE TABLE users (password TEXT DEFAULT 'x')",
+            "ALTER TABLE t ALTER role SET DEFAULT 'x'; DROP TABLE u",
+            "/* old; create them later */ DELETE FROM t",
+            "DELETE FROM t WHERE a = '; create x y' OR true",
+            "WITH role AS (SELECT 'x') DELETE FROM t",
+            "UPDATE role SET a = 'x'",
+            "ALTER USER a NOLOGIN PASSWORD NULL",
+            "CREATE USER a PASSWORD $1",
+            "ALTER",
+            "",
+        ] {
+            assert_eq!(shown(text), text);
+        }
+    }
+
+    #[test]
+    fn no_statement_hides_behind_one_that_looks_like_a_password() {
+        let text = "DO $$ BEGIN PERFORM CASE WHEN true THEN alter END, password 'x' FROM q; DELETE FROM t; END $$";
+        assert!(shown(text).contains("FROM q; DELETE FROM t;"), "{}", shown(text));
     }
 
     #[test]
     fn errors_name_no_password() {
         let text = "ALTER USER a PASSWORD 'geheim' geheim2";
-        let hidden = |message: &str| hide(text, Error::new(Code::Syntax, message)).message;
-        assert_eq!(hidden("odd at line 1\n  ALTER USER a PASSWORD 'geheim'\n ^"), "odd at line 1");
-        assert!(!hidden("expected the end, found 'geheim'").contains("geheim"));
-        assert_eq!(hidden("there is no user or role \"a\""), "there is no user or role \"a\"");
+        let error = |message: &str| Error::new(Code::Syntax, message);
+        let with_excerpt = "odd at line 1\n  ALTER USER a PASSWORD 'geheim'\n ^";
+        assert_eq!(hide(text, error(with_excerpt)).message, "odd at line 1");
+        assert_eq!(without_excerpt(text, error(with_excerpt)).message, "odd at line 1");
+        assert!(!hide(text, error("expected the end, found 'geheim'")).message.contains("geheim"));
+        assert_eq!(hide(text, error("there is no role \"a\"")).message, "there is no role \"a\"");
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_can_be_shown(text in "(CREATE |USER |PASSWORD |DO |'|\\$\\$|\"|;|/\\*|\\*/|--|\r|\n|\u{e4}|x ){0,14}") {
+            prop_assert!(has_secret(&text) || shown(&text) == text);
+            prop_assert!(shown(&text).len() <= 4 * text.len() + 3);
+        }
     }
 }

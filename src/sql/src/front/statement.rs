@@ -3,6 +3,7 @@
 //! Names are folded (lower case unless they were quoted) and know their place in the text. Nothing here has been
 //! checked against the schema yet.
 
+use crate::front::signature::RoutineName;
 use crate::syntax::Name;
 use model::{
     AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, PlacementChange, Routine, Sequence,
@@ -124,11 +125,13 @@ pub struct AccessStatement {
     pub password: Option<Password>,
     /// DROP OWNED: what these roles own is dropped before `change`; whether with CASCADE.
     pub drops_owned: Option<bool>,
+    /// The routines that `change` names, whose parameter types have to match.
+    pub routines: Vec<RoutineName>,
 }
 
 impl From<AccessChange> for AccessStatement {
     fn from(change: AccessChange) -> Self {
-        Self { change, password: None, drops_owned: None }
+        Self { change, password: None, drops_owned: None, routines: Vec::new() }
     }
 }
 
@@ -250,11 +253,11 @@ pub enum SchemaAction {
         replace: bool,
     },
     RenameRoutine {
-        name: Name,
+        name: RoutineName,
         to: Name,
     },
     DropRoutine {
-        name: Name,
+        name: RoutineName,
         if_exists: bool,
     },
 }

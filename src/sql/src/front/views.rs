@@ -6,13 +6,14 @@
 
 use crate::cluster::Schema;
 use crate::front::change::{quoted, template};
+use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
 use crate::front::routine::function;
 use crate::front::statement::Statement;
-use crate::syntax::{Name, PUBLIC, fold};
+use crate::syntax::{BARRIER, Name, PUBLIC, fold};
 use generics::walk::{self, Change};
 use model::schema::VIEW_DEPTH_MAX;
-use model::{Code, Error, Result, View};
+use model::{Code, Error, Need, Result, Rights, Target, View};
 use sqlparser::ast::{
     Expr, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, Value, ValueWithSpan, With,
 };
@@ -46,7 +47,9 @@ pub(super) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// Calls `on_table` for each table or view in FROM, which common table expressions and what is in other schemas are not.
+/// Calls `on_table` for each table or view in FROM, but for common table expressions and `information_schema`.
+///
+/// Errors: `NoSuchTable` for a schema that does not exist; those of `on_table`.
 pub(super) fn walk_tables(
     tree: &mut impl walk::Tree,
     on_table: impl FnMut(&mut TableFactor, String) -> Result<()>,
@@ -93,18 +96,13 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> Change for Walker<F> {
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let TableFactor::Table { name, args: None, .. } = &*factor else { return Ok(()) };
-        let Some(ObjectNamePart::Identifier(last)) = name.0.last() else { return Ok(()) };
-        // Views and tables are of the schema public.
-        if let [ObjectNamePart::Identifier(schema), _] = &name.0[..]
-            && fold(schema).text != PUBLIC
-        {
-            return Ok(());
+        match Relation::named(name)? {
+            Relation::Unqualified(name) if self.scopes.iter().flatten().any(|known| *known == name.text) => Ok(()),
+            Relation::Unqualified(name) | Relation::Public(name) | Relation::Whole(name) => {
+                (self.on_table)(factor, name.text)
+            }
+            Relation::Information => Ok(()),
         }
-        let (is_qualified, name) = (name.0.len() > 1, fold(last).text);
-        if !is_qualified && self.scopes.iter().flatten().any(|known| *known == name) {
-            return Ok(());
-        }
-        (self.on_table)(factor, name)
     }
 }
 
@@ -176,11 +174,29 @@ impl Expansion<'_> {
         for from in &mut select.from {
             if let TableFactor::Derived { subquery, alias: Some(alias), .. } = &mut from.relation {
                 std::mem::swap(subquery, &mut inner);
-                alias.name = quoted(&view.name);
+                alias.name = quoted(if self.hides_rows(view) { BARRIER } else { view.name.as_str() });
             }
         }
         Ok(query)
     }
+
+    /// Whether the view reads anything that its reader may not.
+    fn hides_rows(&self, view: &View) -> bool {
+        let need = |name: &String| Need { on: Target::Table(name.clone()), rights: Rights::SELECT };
+        let call = |name: &String| Need { on: Target::Routine(name.clone()), rights: Rights::EXECUTE };
+        let needs: Vec<Need> = view.uses.iter().map(need).chain(view.calls.iter().map(call)).collect();
+        self.schema.judge(&needs).is_err()
+    }
+}
+
+/// The same rows behind a security barrier: the caller's expressions do not see those that the query leaves out.
+pub(super) fn behind_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
+    let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+    if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
+        std::mem::swap(subquery, &mut inner);
+    }
+    Ok(query)
 }
 
 /// The query with LIMIT 0: its columns are all that is asked for.

@@ -13,6 +13,8 @@ use sqlparser::ast;
 
 /// The schema that tables are in, for the engine.
 pub const PUBLIC: &str = "public";
+/// The alias of a derived table whose hidden rows no expression from outside may see: `engine::plan::barriers`.
+pub const BARRIER: &str = "pico$barrier";
 /// The name of a column that has none.
 pub const UNNAMED: &str = "?column?";
 

@@ -247,6 +247,8 @@ fn take(
 
 #[async_trait]
 impl Cluster for MemoryNode {
+    crate::testing::serves_admin!();
+
     fn schema(&self) -> Arc<dyn Schema> {
         let catalog = lock(&self.shared.catalog);
         Arc::new(MemorySchema {

@@ -3,6 +3,7 @@
 //!
 //! Tests build the same tables on one, two and three replicasets and expect the same results.
 
+mod admin;
 mod catalog;
 mod cluster;
 pub mod point;
@@ -11,6 +12,7 @@ mod session;
 pub mod slt;
 mod store;
 
+pub(crate) use admin::serves_admin;
 pub use cluster::{FragmentRunner, MemoryCluster, MemoryNode};
 pub use schema::{MemorySchema, TIER, TableBuilder};
 pub use session::Session;

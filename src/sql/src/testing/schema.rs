@@ -1,10 +1,11 @@
 //! The schema of a cluster in memory, and a short way to write tables down in tests.
 
 use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
-use ::catalog::{Shared, State};
+use ::catalog::{Identity, Shared, State};
+use model::access::ADMIN;
 use model::{
-    Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, ReplicasetName, Result, Routine,
-    SchemaChange, Sequence, Table, TableId, TableState, TierName, Value, View,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, Need, ReplicasetName,
+    Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, Target, TierName, Value, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,12 +70,36 @@ impl Schema for MemorySchema {
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
         let table = self.state.system_table(schema, name);
-        let rows = table.map_or_else(Vec::new, |table| table.rows(&self.state, &::catalog::access::Identity::admin()));
+        let rows = table.map_or_else(Vec::new, |table| table.rows(&self.state, &Identity::admin()));
         Box::pin(async { Ok(rows) })
     }
 
     fn after(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
-        Ok(Arc::new(Self { state: self.state.after(model::access::ADMIN, change)?, ..self.clone() }))
+        Ok(Arc::new(Self { state: self.state.after(ADMIN, change)?, ..self.clone() }))
+    }
+
+    fn judge(&self, needs: &[Need]) -> Result<()> {
+        self.state.judge(&Identity::admin(), needs)
+    }
+
+    fn require_ownership(&self, of: &Target) -> Result<()> {
+        self.state.require_ownership(&Identity::admin(), of)
+    }
+
+    fn check_access_change(&self, change: &AccessChange) -> Result<()> {
+        self.state.access_after(ADMIN, change).map(drop)
+    }
+
+    fn owner_of_routine(&self, name: &str) -> String {
+        self.state.owner_of_routine(name).to_owned()
+    }
+
+    fn owned_by(&self, role: &str) -> Vec<Target> {
+        self.state.access.role(role).map_or_else(|_| Vec::new(), |role| self.state.owned_by(role.id))
+    }
+
+    fn password_length_min(&self) -> usize {
+        self.state.settings.count(::catalog::Setting::PasswordLengthMin)
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {

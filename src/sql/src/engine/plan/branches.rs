@@ -3,13 +3,13 @@
 //! The engine computes the parts of a condition that are about one side of a join once for each row of that side, before the
 //! join; also the branches of a CASE, which may fail where the CASE does not choose them.
 
+use crate::engine::plan::projections;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::expressions::CaseExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
-use datafusion::physical_plan::projection::remove_unnecessary_projections;
 use generics::Tree;
 use std::sync::Arc;
 
@@ -19,8 +19,9 @@ pub struct BranchesStay(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
 impl PhysicalOptimizerRule for BranchesStay {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
-        match plan.exists(&mut |node| has_case(&**node))? {
-            true => Ok(plan.transform_down(&mut remove_unnecessary_projections)?.data),
+        let (pushed, is_held) = projections::pushed_safely(Arc::clone(&plan))?;
+        match is_held || plan.exists(&mut |node| has_case(&**node))? {
+            true => Ok(pushed),
             false => self.0.optimize(plan, config),
         }
     }

@@ -7,6 +7,7 @@
 //!
 //! The rule also pushes a condition without columns below an aggregate that has a row for no input, which then survives it.
 
+use crate::engine::plan::barriers::{self, Barrier};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
@@ -34,6 +35,10 @@ impl OptimizerRule for PushedInOrder {
         if is_above_total(&plan) {
             return Ok(Transformed::no(plan));
         }
+        let plan = match barriers::hold_back(plan)? {
+            Barrier::Holds(plan) => return Ok(plan),
+            Barrier::Passes(plan) => plan,
+        };
         let mut plan = match steady_below(plan)? {
             Stack::Volatile(plan) => return Ok(plan),
             Stack::Steady(plan) => plan,

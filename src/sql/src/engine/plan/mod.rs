@@ -1,6 +1,7 @@
 //! What changes the plan of a query until it means what PostgreSQL's does, and before and after the engine's own rules: most of them
 //! read some plan wrongly.
 
+pub mod barriers;
 pub mod branches;
 pub mod compared;
 pub mod dates;
@@ -16,6 +17,7 @@ pub mod meaning;
 pub mod once;
 pub mod ordered;
 pub mod partitions;
+pub mod projections;
 pub mod sets;
 pub mod simplify;
 pub mod sort_keys;

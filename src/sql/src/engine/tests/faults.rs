@@ -64,6 +64,8 @@ impl Frames for FaultyFrames {
 
 #[async_trait]
 impl Cluster for Faulty {
+    crate::testing::serves_admin!();
+
     fn schema(&self) -> Arc<dyn Schema> {
         self.inner.schema()
     }
@@ -196,6 +198,8 @@ fn a_fragment_of_another_schema_is_refused() {
     struct Crossed(Arc<dyn Cluster>, Arc<dyn Cluster>);
     #[async_trait]
     impl Cluster for Crossed {
+        crate::testing::serves_admin!();
+
         fn schema(&self) -> Arc<dyn Schema> {
             self.0.schema()
         }

@@ -34,6 +34,8 @@ impl Scan for Slices {
 
 #[async_trait]
 impl Cluster for Prepared {
+    crate::testing::serves_admin!();
+
     fn schema(&self) -> Arc<dyn Schema> {
         self.schema.clone()
     }

@@ -6,7 +6,7 @@ use crate::front::parse;
 use crud::RowWriter;
 use crud::wire::Op;
 use model::msgpack::Reader;
-use model::{Code, InstanceName, ReplicasetName, Table, TableId, TierName, Value};
+use model::{AccessChange, Code, InstanceName, Need, ReplicasetName, Table, TableId, Target, TierName, Value};
 
 #[derive(Debug)]
 struct Tables(Vec<Arc<Table>>);
@@ -20,6 +20,24 @@ impl Schema for Tables {
     }
     fn table_names(&self) -> Vec<String> {
         self.0.iter().map(|table| table.name.clone()).collect()
+    }
+    fn judge(&self, _: &[Need]) -> model::Result<()> {
+        unreachable!("the caller authorizes a point plan")
+    }
+    fn require_ownership(&self, _: &Target) -> model::Result<()> {
+        unreachable!("the schema is not changed")
+    }
+    fn check_access_change(&self, _: &AccessChange) -> model::Result<()> {
+        unreachable!("rights are not changed")
+    }
+    fn owner_of_routine(&self, _: &str) -> String {
+        unreachable!("there are no routines")
+    }
+    fn owned_by(&self, _: &str) -> Vec<Target> {
+        unreachable!("there are no roles")
+    }
+    fn password_length_min(&self) -> usize {
+        unreachable!("there are no users")
     }
     fn bucket_count(&self, _: &TierName) -> Option<u32> {
         Some(3000)

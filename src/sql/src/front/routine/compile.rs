@@ -2,7 +2,7 @@
 
 use crate::cluster::Schema;
 use crate::front::ddl_column::nextval_of;
-use crate::front::names::Names;
+use crate::front::names::{Names, Relation};
 use crate::front::program::{Part, Scope, compile, condition};
 use crate::front::rights;
 use crate::front::routine::body::{self, Body, IntoTarget};
@@ -17,7 +17,7 @@ use generics::walk;
 use model::program::Step as Instruction;
 use model::routine::{CALL_DEPTH_MAX, Returns, Routine};
 use model::{Code, ColumnType, Distribution, Engine, Error, Generated, Program, Result, Sequence, Table, Value};
-use sqlparser::ast::{self, BinaryOperator, Expr, ObjectNamePart, Query, SelectItem, TableFactor};
+use sqlparser::ast::{self, BinaryOperator, Expr, Query, SelectItem, TableFactor};
 use std::sync::Arc;
 
 /// Statements of one script, with those of the procedures that it calls.
@@ -499,11 +499,11 @@ impl<'a> Compiler<'a> {
                 TableFactor::Table { name, alias, args: None, .. }
                     if alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
                 {
-                    let Some(ObjectNamePart::Identifier(last)) = name.0.last() else {
+                    let (Relation::Unqualified(table) | Relation::Public(table)) = Relation::named(name)? else {
                         return Err(not_on_keys(format!("\"{name}\" is no table")));
                     };
                     let alias = alias.as_ref().map(|alias| fold(&alias.name));
-                    Some(self.row(&fold(last), alias.as_ref())?)
+                    Some(self.row(&table, alias.as_ref())?)
                 }
                 _ => return Err(not_on_keys("a subquery or a function in FROM is on no single key")),
             },

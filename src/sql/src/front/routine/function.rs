@@ -245,7 +245,8 @@ fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
     if let [Step::Statement { statement, into: None }] = &body.steps[..]
         && let Statement::Query(query) = &**statement
     {
-        return Ok(query.clone());
+        let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
+        return if hides_rows { views::behind_barrier(query.clone()) } else { Ok(query.clone()) };
     }
     let error = Error::new(Code::Unsupported, "a function that is anything but one query is not supported");
     Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))

@@ -1,0 +1,158 @@
+//! Authorization of statements: from the rights that one needs, through views and functions, to the tables that it may use.
+
+use super::{Identity, Object, quoted};
+use crate::state::State;
+use model::access::ADMIN;
+use model::{Code, Error, Need, Result, Rights, RoleId, Table, TableId, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The tables that a statement was authorized for, with the rights that were checked on each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Permits(BTreeMap<TableId, Rights>);
+
+impl Permits {
+    pub fn on(&self, table: TableId) -> Rights {
+        self.0.get(&table).copied().unwrap_or_default()
+    }
+
+    pub fn extend(&mut self, more: Permits) {
+        more.0.into_iter().for_each(|(table, rights)| self.add(table, rights));
+    }
+
+    fn add(&mut self, table: TableId, rights: Rights) {
+        self.0.insert(table, self.on(table).with(rights));
+    }
+}
+
+/// The roles at one place of a statement.
+#[derive(Clone, Copy)]
+struct Roles<'a> {
+    /// The role whose rights are checked: inside a view, its owner.
+    acting: &'a Identity,
+    /// The user, or inside a SECURITY DEFINER function its owner.
+    caller: &'a Identity,
+}
+
+struct Authorization<'a> {
+    state: &'a State,
+    permits: Permits,
+    /// Views and functions that were checked already, with the acting and the calling role.
+    seen: BTreeSet<(RoleId, RoleId, Object)>,
+}
+
+impl Authorization<'_> {
+    fn check(&mut self, roles: Roles<'_>, need: &Need) -> Result<()> {
+        let state = self.state;
+        let object = state.object(&need.on)?;
+        let lacking = need.rights.without(state.access.rights(roles.acting, &object));
+        if !lacking.is_empty() {
+            return Err(state.denied(roles.acting, lacking, &need.on));
+        }
+        if let Object::Table(id) = object {
+            self.permits.add(id, need.rights);
+        }
+        let (needs, is_as_owner) = state.needs_within(&object);
+        if needs.is_empty() || !self.seen.insert((roles.acting.role, roles.caller.role, object.clone())) {
+            return Ok(());
+        }
+        let owner = state.asker(state.access.owner(&object))?;
+        let inner = match (&object, is_as_owner) {
+            (Object::View(_), _) => Roles { acting: &owner, ..roles },
+            (_, true) => Roles { acting: &owner, caller: &owner },
+            // A function's owner can replace its body, and must not gain the rights of a view's owner that way.
+            (_, false) if owner.is_admin() || owner.has(roles.acting.role) => roles,
+            (_, false) => Roles { acting: roles.caller, ..roles },
+        };
+        let checked = needs.iter().try_for_each(|need| self.check(inner, need));
+        checked.map_err(|error| match is_as_owner {
+            true => {
+                let what = state.describe(&object);
+                Error { message: format!("{what} reads with the rights of its owner: {}", error.message), ..error }
+            }
+            false => error,
+        })
+    }
+}
+
+impl State {
+    /// Whether a statement may do all that it needs.
+    ///
+    /// Errors: as `authorize`.
+    pub fn judge(&self, by: &Identity, needs: &[Need]) -> Result<()> {
+        if by.is_admin() { Ok(()) } else { self.authorize(by, needs).map(drop) }
+    }
+
+    /// Checks the rights that a statement needs, and returns the tables that they resolve to. A view reads with its
+    /// owner's rights, and so does a function that says so.
+    ///
+    /// Errors: `AccessDenied`; `NoSuchTable`, as nothing is known of rights on what is made a moment later.
+    pub fn authorize(&self, by: &Identity, needs: &[Need]) -> Result<Permits> {
+        let mut authorization = Authorization { state: self, permits: Permits::default(), seen: BTreeSet::new() };
+        let is_in_schema = |need: &Need| !matches!(&need.on, Target::Routine(name) if self.programs.exports(name));
+        if needs.iter().any(is_in_schema) {
+            self.check_usage(by)?;
+        }
+        needs.iter().try_for_each(|need| authorization.check(Roles { acting: by, caller: by }, need))?;
+        Ok(authorization.permits)
+    }
+
+    /// Errors: `AccessDenied` without USAGE on the schema.
+    pub(super) fn check_usage(&self, by: &Identity) -> Result<()> {
+        match self.access.rights(by, &Object::Schema).has(Rights::USAGE) {
+            true => Ok(()),
+            false => Err(self.denied(by, Rights::USAGE, &Target::Schema)),
+        }
+    }
+
+    /// What a view or a function needs itself, and whether of its owner.
+    fn needs_within(&self, object: &Object) -> (Vec<Need>, bool) {
+        match object {
+            Object::View(name) => {
+                let Some(view) = self.schema.views.get(name) else { return (Vec::new(), true) };
+                let tables = view.uses.iter().map(|name| (Target::Table(name.clone()), Rights::SELECT));
+                let functions = view.calls.iter().map(|name| (Target::Routine(name.clone()), Rights::EXECUTE));
+                (tables.chain(functions).map(|(on, rights)| Need { on, rights }).collect(), true)
+            }
+            Object::Routine(id) => match self.schema.routine_by_id(*id) {
+                Some(routine) => (routine.needs.clone(), routine.as_owner),
+                None => (Vec::new(), false),
+            },
+            _ => (Vec::new(), false),
+        }
+    }
+
+    /// The same for a table that is at hand, whatever it is called by now.
+    ///
+    /// Errors: `AccessDenied`.
+    pub fn judge_table(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
+        table.check_public()?;
+        self.check_usage(by)?;
+        let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
+        if lacking.is_empty() { Ok(()) } else { Err(self.denied(by, lacking, &Target::Table(table.name.clone()))) }
+    }
+
+    fn denied(&self, by: &Identity, lacking: Rights, on: &Target) -> Error {
+        let name = self.access.name_of(by.role);
+        let message = format!("user \"{name}\" has no right to {lacking} on {on}");
+        let on = match on {
+            Target::Table(name) => quoted(name),
+            Target::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
+            Target::Routine(name) if self.programs.exports(name) => {
+                format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
+            }
+            Target::Routine(name) => format!("ROUTINE {}", quoted(name)),
+            other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
+        };
+        Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))
+    }
+
+    /// Whether a user may call a function of a role or a procedure, or submit it as a task.
+    ///
+    /// Errors: `AccessDenied`, `NoSuchFunction`.
+    pub fn judge_execute(&self, by: RoleId, name: &str) -> Result<()> {
+        if by == ADMIN {
+            return Ok(());
+        }
+        self.judge(&self.asker(by)?, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])
+    }
+}

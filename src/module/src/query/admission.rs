@@ -1,0 +1,124 @@
+//! The authorization of a running statement: one version of the schema, and the tables that it may use there.
+//!
+//! Rights are checked by the names in a statement before anything runs. Execution then has each table that it scans or
+//! writes checked against the tables that those names resolved to, so a name that the two read differently is refused.
+
+use super::schema::{self, CatalogSchema};
+use crate::access::Asker;
+use catalog::access::Permits;
+use model::{Code, Error, Need, Result, Rights, TableId};
+use sql::cluster::NeedsIn;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The default is that of `admin` and of the cluster's own statements.
+#[derive(Default)]
+pub struct Admission {
+    user: Option<Asker>,
+    admitted: Mutex<Option<Admitted>>,
+}
+
+struct Admitted {
+    schema: Arc<CatalogSchema>,
+    needs: Vec<Need>,
+    permits: Permits,
+}
+
+fn current() -> Result<Arc<CatalogSchema>> {
+    schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))
+}
+
+impl Admission {
+    /// `user` is None for those who may do everything.
+    pub fn of(user: Option<Asker>) -> Self {
+        Self { user, admitted: Mutex::default() }
+    }
+
+    pub fn user(&self) -> Option<&Asker> {
+        self.user.as_ref()
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.restricted().is_none()
+    }
+
+    /// The user, unless it may do everything.
+    fn restricted(&self) -> Option<&Asker> {
+        self.user().filter(|user| !user.identity.is_admin())
+    }
+
+    fn admitted(&self) -> MutexGuard<'_, Option<Admitted>> {
+        self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The schema that the statement was admitted in; otherwise the newest, as the user may see it.
+    pub fn schema(&self) -> Arc<CatalogSchema> {
+        if let Some(admitted) = &*self.admitted() {
+            return Arc::clone(&admitted.schema);
+        }
+        let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
+        match self.restricted() {
+            Some(user) => Arc::new(schema.seen_by(&user.identity)),
+            None => schema,
+        }
+    }
+
+    /// Authorizes a statement in the newest schema. The permits of the statement before it end.
+    ///
+    /// Errors: those of `needs` and of `Asker::authorize`.
+    pub fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
+        let Some(user) = self.restricted() else { return Ok(()) };
+        *self.admitted() = None;
+        let schema = Arc::new(current()?.seen_by(&user.identity));
+        let needs = needs(&*schema)?;
+        let permits = user.authorize(&schema.state, &needs)?;
+        *self.admitted() = Some(Admitted { schema, needs, permits });
+        Ok(())
+    }
+
+    /// Admits the statement again after it has changed the schema.
+    ///
+    /// Errors: as `admit`.
+    pub fn renew(&self) -> Result<()> {
+        let needs = self.admitted().take().map(|admitted| admitted.needs);
+        needs.map_or(Ok(()), |needs| self.admit(&|_| Ok(needs.clone())))
+    }
+
+    /// Authorizes more, in the statement's schema.
+    ///
+    /// Errors: those of `Asker::authorize`.
+    pub fn extend(&self, needs: &[Need]) -> Result<()> {
+        let Some(user) = self.restricted() else { return Ok(()) };
+        let permits = user.authorize(&self.schema().state, needs)?;
+        if let Some(admitted) = &mut *self.admitted() {
+            admitted.permits.extend(permits);
+        }
+        Ok(())
+    }
+
+    /// Checks that the statement was authorized for at least one of these rights on a table.
+    ///
+    /// Errors: `AccessDenied`.
+    pub fn check(&self, table: TableId, any_of: Rights) -> Result<()> {
+        let Some(user) = self.restricted() else { return Ok(()) };
+        if self.admitted().as_ref().is_some_and(|admitted| !admitted.permits.on(table).and(any_of).is_empty()) {
+            return Ok(());
+        }
+        let schema = self.schema();
+        let known = schema.state.schema.table_by_id(table);
+        // Every user may read `_pico_task`, which is a view of an internal table. No statement can name that table.
+        if any_of.has(Rights::SELECT) && known.is_some_and(|table| table.is_internal()) {
+            return Ok(());
+        }
+        let name = known.map_or("", |table| table.name.as_str());
+        let message = format!("the statement of user \"{}\" was not authorized for table \"{name}\"", user.name);
+        Err(Error::new(Code::AccessDenied, message)
+            .with_hint("if a view or a function reads the table, CREATE OR REPLACE it"))
+    }
+
+    /// The admission of a routine's body that runs with the rights of its owner.
+    ///
+    /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
+    pub fn acting_as(&self, role: &str) -> Result<Self> {
+        Asker::acting_as(&current()?.state, role).map(Self::of)
+    }
+}

@@ -1,0 +1,84 @@
+//! Security barriers: conditions that could fail stay outside a view that hides rows from its reader.
+//!
+//! Pushed into the view, `CAST(body AS INT) > 5` would be computed for rows that the view leaves out, and its error would
+//! show their values. The front gives such a view the alias `BARRIER`. Only leakproof conditions pass it: those that have
+//! a value for every row. They are the ones that find keys and indexes, so a lookup through a view stays a lookup.
+
+use crate::engine::plan::guards::may_fail;
+use crate::syntax::BARRIER;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator};
+use generics::Tree;
+use std::sync::Arc;
+
+/// Functions that fail for no arguments.
+const LEAKPROOF: [&str; 6] = ["apart", "as_written", "coalesce", "lower", "trim_padding", "upper"];
+
+pub enum Barrier {
+    /// The top of the plan is a filter that has to stay where it is.
+    Holds(Transformed<LogicalPlan>),
+    Passes(LogicalPlan),
+}
+
+/// Splits the filters right above a barrier: leakproof conditions go into a filter below the others, to be pushed on.
+pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
+    // The engine's rule joins filters that stand one above the other, and pushes them as one.
+    let (mut below, mut conditions) = (&plan, Vec::new());
+    while let LogicalPlan::Filter(filter) = below {
+        conditions.splice(..0, split_conjunction(&filter.predicate).into_iter().cloned());
+        below = &filter.input;
+    }
+    if !matches!(below, LogicalPlan::SubqueryAlias(view) if view.alias.table().starts_with(BARRIER)) {
+        return Ok(Barrier::Passes(plan));
+    }
+    let (passing, held): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|one| is_safe_within(one, below));
+    let Some(held) = conjunction(held) else { return Ok(Barrier::Passes(plan)) };
+    let Some(passing) = conjunction(passing) else { return Ok(Barrier::Holds(Transformed::no(plan))) };
+    let inner = LogicalPlan::Filter(Filter::try_new(passing, Arc::new(below.clone()))?);
+    Ok(Barrier::Holds(Transformed::yes(LogicalPlan::Filter(Filter::try_new(held, Arc::new(inner))?))))
+}
+
+/// Whether an expression over the output of a plan stays leakproof however far it is pushed into it.
+fn is_safe_within(expr: &Expr, plan: &LogicalPlan) -> bool {
+    is_leakproof(expr, plan.schema()) && expr.column_refs().into_iter().all(|column| is_safe_column(column, plan))
+}
+
+/// On its way down a condition gets the expressions that its columns stand for.
+fn is_safe_column(column: &Column, plan: &LogicalPlan) -> bool {
+    let Some(at) = plan.schema().maybe_index_of_column(column) else { return false };
+    let by_position = |input: &LogicalPlan| is_safe_column(&input.schema().qualified_field(at).into(), input);
+    match plan {
+        LogicalPlan::Projection(projection) => is_safe_within(&projection.expr[at], &projection.input),
+        // No condition on the result of an aggregate function is pushed further.
+        LogicalPlan::Aggregate(groups) => {
+            groups.group_expr.get(at).is_none_or(|key| is_safe_within(key, &groups.input))
+        }
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => plan.inputs().into_iter().all(by_position),
+        _ => {
+            let mut inputs = plan.inputs().into_iter().filter(|input| input.schema().has_column(column));
+            inputs.all(|input| is_safe_column(column, input))
+        }
+    }
+}
+
+fn is_leakproof(expr: &Expr, schema: &DFSchema) -> bool {
+    use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
+    let is_safe = |part: &Expr| match part {
+        Expr::BinaryExpr(both) => {
+            matches!(both.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom | And | Or)
+        }
+        Expr::Like(like) => matches!(*like.pattern, Expr::Literal(..)),
+        Expr::Cast(_) => !may_fail(part, schema),
+        Expr::ScalarFunction(call) => LEAKPROOF.contains(&call.func.name()),
+        Expr::Column(_) | Expr::Literal(..) | Expr::Alias(_) | Expr::InList(_) | Expr::Between(_) | Expr::Not(_) => {
+            true
+        }
+        Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::IsTrue(_) | Expr::IsNotTrue(_) => true,
+        Expr::IsFalse(_) | Expr::IsNotFalse(_) | Expr::Case(_) => true,
+        _ => false,
+    };
+    !expr.exists(&mut |part| Ok(!is_safe(part))).unwrap_or(true)
+}

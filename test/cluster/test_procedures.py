@@ -220,7 +220,7 @@ def test_functions_stand_in_queries(bank):
         assert instance.sql("SELECT sum(twice(account)) FROM owners GROUP BY twice(home) ORDER BY 1") == [[20], [42]]
     answer = admin.connect().call("picodata.sql", ("SELECT twice(1), 1",))[0]
     assert answer["metadata"][0] == {"name": "twice", "type": "bigint"}
-    assert "could be one of function" in error(admin, "SELECT worth(5, id) FROM accounts")[1]
+    assert admin.sql("SELECT worth(5, id) FROM accounts WHERE bank = 6 ORDER BY id") == [[15], [16]]
     admin.sql("INSERT INTO owners VALUES ('joe', twice(3), 0)")
     admin.sql("UPDATE owners SET account = twice(account) WHERE name = 'ann'")
     assert admin.sql("SELECT home, account FROM owners WHERE name IN ('ann', 'joe') ORDER BY name") == [[5, 20], [6, 0]]
@@ -268,6 +268,14 @@ def test_functions_have_rights_as_views_have(bank):
     refused(clerk, "SELECT * FROM pay_slips")
     admin.sql("REVOKE EXECUTE ON FUNCTION slip FROM clerk")
     refused(clerk, "SELECT 1 WHERE slip('ann') > 1")
+    admin.sql("CREATE SEQUENCE slips")
+    number = "CREATE OR REPLACE FUNCTION next_slip() RETURNS BIGINT LANGUAGE sql {} AS $$ SELECT nextval('slips') $$"
+    admin.sql(number.format(""))
+    admin.sql("GRANT EXECUTE ON FUNCTION next_slip TO clerk")
+    assert "slips" in refused(clerk, "SELECT next_slip()")
+    admin.sql(number.format("SECURITY DEFINER"))
+    assert sql(clerk, "SELECT next_slip()") == [[1]]
+    refused(clerk, "SELECT next_slip(), nextval(?)", "slips")
 
 
 def test_call_takes_procedures_by_name(bank):
@@ -301,11 +309,11 @@ def test_arguments_are_never_taken_for_columns_of_the_function(bank):
         "CREATE FUNCTION is_closed(o BIGINT) RETURNS BOOLEAN LANGUAGE sql AS"
         " $$ SELECT EXISTS (SELECT 1 FROM closed WHERE id = o) $$"
     )
-    assert "could be one of function" in error(admin, "DELETE FROM orders WHERE is_closed(id)")[1]
-    assert admin.sql("DELETE FROM orders WHERE is_closed(orders.id)") == 1
+    assert admin.sql("DELETE FROM orders WHERE is_closed(id)") == 1
+    assert admin.sql("SELECT id FROM orders ORDER BY id") == [[2], [3]]
     admin.sql("CREATE FUNCTION same(x DOUBLE PRECISION) RETURNS BOOLEAN LANGUAGE sql AS 'SELECT x = x'")
     admin.sql("CREATE FUNCTION chance() RETURNS DOUBLE PRECISION LANGUAGE sql AS 'SELECT random()'")
-    assert "another value each time" in error(admin, "SELECT same(chance())")[1]
+    assert admin.sql("SELECT same(chance())") == [[True]]
 
 
 def test_a_single_statement_may_write_anything(bank):

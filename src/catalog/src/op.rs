@@ -273,7 +273,7 @@ impl Op {
             Op::ChangeAccess { change, .. } if change.needs_format_7() => FORMAT_7,
             Op::ChangeAccess { .. } => ACCESS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
-            Op::SchemaPrepare { change, .. } if change.is_batch() => BATCHES,
+            Op::SchemaPrepare { change, .. } if change.is_batch() || change.has_converting_program() => BATCHES,
             Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.came_with_users() => ACCESS,
             _ => Format::FIRST,
         }

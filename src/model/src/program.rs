@@ -18,6 +18,10 @@ use std::cmp::Ordering;
 pub const STEPS_MAX: usize = 2_000;
 /// Bytes that the texts made by a program's steps may have together, for one row.
 const TEXT_BYTES_MAX: usize = 64 << 20;
+/// Digits behind the point that a quotient of decimals has at least, as in queries.
+const QUOTIENT_SCALE_MIN: u8 = 16;
+/// DECIMAL without a precision, for messages.
+const NUMERIC: ColumnType = ColumnType::Decimal { precision: 38, scale: 10 };
 
 /// An expression, and how it was written.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,6 +69,13 @@ pub enum Step {
     Or,
     Like,
     Coalesce,
+    // The rest is for procedures, whose programs are never stored: no format has these steps.
+    /// The first characters of a text.
+    Cut(u32),
+    /// A number, or the text of one, as a decimal with all its digits.
+    ToDecimal,
+    /// The quotient of decimals or integers, as a decimal.
+    DivideDecimals,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +110,11 @@ impl Program {
             Step::Column(position) => Some(*position),
             _ => None,
         })
+    }
+
+    /// Whether it has a step that came with the conversions of columns.
+    pub fn converts(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::Convert { .. }))
     }
 
     /// Whether the value is the same for every row and at every time.
@@ -144,6 +160,7 @@ impl Step {
             Add | Subtract
                 | Multiply
                 | Divide
+                | DivideDecimals
                 | Remainder
                 | Concatenate
                 | Compare(_)
@@ -176,6 +193,8 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (_, Value::Null) => Ok(Value::Null),
         (Step::Cast(ty), value) => value.coerce(*ty),
         (Step::Convert { from, to }, value) => convert(value, *from, *to),
+        (Step::Cut(length), Value::Text(text)) => Ok(Value::Text(text.chars().take(*length as usize).collect())),
+        (Step::ToDecimal, value) => value.to_decimal(NUMERIC).map(Value::Decimal),
         (Step::Not, Value::Boolean(b)) => Ok(Value::Boolean(!b)),
         (Step::Negate, value) => arithmetic(&Step::Subtract, Value::Integer(0), value),
         (Step::Absolute, value) if is_negative(&value) => arithmetic(&Step::Subtract, Value::Integer(0), value),
@@ -230,6 +249,9 @@ fn known(step: &Step, left: Value, right: Value) -> Result<Value> {
         }
         (Step::Concatenate, Value::Text(left), Value::Text(right)) => Ok(Value::Text(left + &right)),
         (Step::Like, Value::Text(text), Value::Text(pattern)) => is_like(&text, &pattern).map(Value::Boolean),
+        (Step::DivideDecimals, left, right) => {
+            quotient(left.to_decimal(NUMERIC)?, right.to_decimal(NUMERIC)?).map(Value::Decimal)
+        }
         (step, left, right) => arithmetic(step, left, right),
     }
 }
@@ -334,6 +356,34 @@ fn decimals(step: &Step, a: Decimal, b: Decimal) -> Result<Decimal> {
         _ => return Err(unfit(step, &Value::Decimal(b))),
     };
     let unscaled = unscaled.filter(|_| usize::from(scale) <= crate::decimal::DIGITS_MAX).ok_or_else(out_of_range)?;
+    // Checks the digits.
+    Decimal { unscaled, scale }.rescaled(scale).ok_or_else(out_of_range)
+}
+
+/// `a / b`, rounded half away from zero.
+fn quotient(a: Decimal, b: Decimal) -> Result<Decimal> {
+    let divisor = b.unscaled.unsigned_abs();
+    if divisor == 0 {
+        return Err(division_by_zero());
+    }
+    let out_of_range =
+        || Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result has too many digits for a decimal"));
+    let scale = a.scale.max(b.scale).max(QUOTIENT_SCALE_MIN);
+    let (mut digits, mut rest) = (a.unscaled.unsigned_abs() / divisor, a.unscaled.unsigned_abs() % divisor);
+    // Long division. Ten times the rest may not fit 128 bits, so it is added up modulo the divisor.
+    for _ in 0..scale - a.scale + b.scale {
+        let (mut digit, mut sum) = (0, 0);
+        for _ in 0..10 {
+            sum += rest;
+            if sum >= divisor {
+                (digit, sum) = (digit + 1, sum - divisor);
+            }
+        }
+        digits = digits.checked_mul(10).and_then(|digits| digits.checked_add(digit)).ok_or_else(out_of_range)?;
+        rest = sum;
+    }
+    let rounded = digits.saturating_add((rest >= divisor.div_ceil(2)).into());
+    let unscaled = i128::try_from(rounded).map_err(|_| out_of_range())? * a.unscaled.signum() * b.unscaled.signum();
     // Checks the digits.
     Decimal { unscaled, scale }.rescaled(scale).ok_or_else(out_of_range)
 }
@@ -509,6 +559,21 @@ mod tests {
         );
         assert_eq!(both(Value::Date(10), Step::Add, Value::Integer(5)), Ok(Value::Date(15)));
         assert_eq!(both(Value::Text("a".into()), Step::Add, Value::Integer(5)), Err(Code::WrongType));
+    }
+
+    #[test]
+    fn decimals_are_divided_as_in_queries() {
+        let divided = |a: &str, b: &str| {
+            let quotient = quotient(a.parse().unwrap(), b.parse().unwrap());
+            quotient.map(|quotient| quotient.to_string()).map_err(|error| error.code)
+        };
+        assert_eq!(divided("190.00", "100").as_deref(), Ok("1.9000000000000000"));
+        assert_eq!(divided("-2", "3.0").as_deref(), Ok("-0.6666666666666667"));
+        assert_eq!(divided("0", "-7").as_deref(), Ok("0.0000000000000000"));
+        let most = "9".repeat(38);
+        assert_eq!(divided(&"3".repeat(38), &most).as_deref(), Ok("0.3333333333333333"));
+        assert_eq!(divided(&most, "0.5"), Err(Code::ValueOutOfRange));
+        assert_eq!(divided("1", "0.00"), Err(Code::DivisionByZero));
     }
 
     #[test]

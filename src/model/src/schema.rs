@@ -204,6 +204,25 @@ impl SchemaChange {
         )
     }
 
+    /// Whether a constraint or a default in it converts values, which came with batches.
+    pub fn has_converting_program(&self) -> bool {
+        let converts =
+            |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.converts());
+        match self {
+            SchemaChange::CreateTable { table } => {
+                table.checks.iter().any(|check| check.program.converts())
+                    || table.columns.iter().any(|column| converts(&column.generated))
+            }
+            SchemaChange::AlterTable { alteration, .. } => match alteration {
+                Alteration::AddCheck { check } => check.program.converts(),
+                Alteration::AddColumn { column } => converts(&column.generated),
+                Alteration::SetDefault { generated, .. } => converts(generated),
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+
     /// Whether the change concerns the catalog alone: no master has to build or to check anything before it holds.
     pub fn is_instant(&self) -> bool {
         match self {

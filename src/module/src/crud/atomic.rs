@@ -231,7 +231,11 @@ fn admits(function: &str) -> Result<()> {
         return if FUNCTIONS_OF_TASKS.contains(&function) { Ok(()) } else { Err(refused()) };
     }
     let message = format!("{function} can not be called within picodata.atomic");
-    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(HINT)))
+    let hint = match function {
+        "picodata.task.submit" => "to submit a task with rows, INSERT INTO _pico_task within BEGIN ... COMMIT",
+        _ => HINT,
+    };
+    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }
 
 /// Errors: `InvalidStatement` for a table that can not be part of the running fiber's transaction, if it has one.

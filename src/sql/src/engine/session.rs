@@ -9,6 +9,7 @@ use crate::engine::limits::bounds::{bounded, check_columns, check_constants, whi
 use crate::engine::limits::counted::Made;
 use crate::engine::limits::memory::QueryPool;
 use crate::engine::plan::branches::BranchesStay;
+use crate::engine::plan::calls;
 use crate::engine::plan::dates;
 use crate::engine::plan::dependencies::{self, PutApart};
 use crate::engine::plan::filters::PushedInOrder;
@@ -23,7 +24,7 @@ use crate::engine::plan::simplify::SimplifiedRightly;
 use crate::engine::plan::sort_keys::KeepsSortKeys;
 use crate::engine::plan::sorts::PlanSorts;
 use crate::engine::resolve::{Output, resolve};
-use crate::engine::rewrite::{is_aggregate_by_spelling, respell};
+use crate::engine::rewrite::{is_aggregate_by_spelling, respell, volatile};
 use crate::engine::run::provider::Names;
 use crate::engine::run::site::Site;
 use crate::engine::run::yields::YieldsApart;
@@ -183,10 +184,12 @@ impl Session {
         let names = Names { state: &self.state, schema: schema.clone(), scans, params };
         let mut query = Box::new(query.clone());
         let outputs = self.resolve(&**schema, &mut query)?;
+        volatile::computed_once(&mut query, &|name| self.is_aggregate(name))?;
         respell(&mut query)?;
         let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query)).map_err(translate)?;
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
         let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
+        let plan = calls::bind(plan).map_err(translate)?;
         check_columns(&plan).map_err(translate)?;
         Ok((meaning::apply(plan).map_err(translate)?, outputs))
     }

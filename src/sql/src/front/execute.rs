@@ -6,7 +6,7 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
-use crate::front::change::{ChangeLimits, Changed, Changer, InsertRows};
+use crate::front::change::{ChangeLimits, Changed, Changer, InsertRows, RowCheck};
 use crate::front::explain;
 use crate::front::numbers;
 use crate::front::params::{substitute, wrong_count};
@@ -298,6 +298,11 @@ pub(super) struct Execution<'a> {
 
 impl Execution<'_> {
     pub(super) async fn statement(&self, statement: &Statement) -> Result<Answer> {
+        self.checked_statement(statement, &|_| Ok(())).await
+    }
+
+    /// A statement that changes nothing unless `check` accepts the rows of its RETURNING.
+    pub(super) async fn checked_statement(&self, statement: &Statement, check: RowCheck<'_>) -> Result<Answer> {
         if !self.cluster.is_admin() {
             self.cluster.admit(&|schema| rights::needs(statement, schema))?;
         }
@@ -310,7 +315,7 @@ impl Execution<'_> {
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 let Changed { count, returned } =
-                    self.changer(statement).run(statement, &self.within.began_writing).await?;
+                    self.changer(statement).run(statement, &self.within.began_writing, check).await?;
                 Ok(returned.map_or(Answer::Count(count), Answer::Rows))
             }
             Statement::Schema(schema) => self.schema(schema).await,
@@ -325,7 +330,7 @@ impl Execution<'_> {
                     // Nothing was done. A block may say more than a transaction, and answers as a procedure then.
                     Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
                         match as_block(self.text) {
-                            Some(block) => self.block(&block).await,
+                            Some(block) => self.atomic_block(&block).await,
                             None => Err(error),
                         }
                     }
@@ -455,6 +460,7 @@ impl Execution<'_> {
         };
         if let Some(mut query) = query {
             views::expand(&mut query, &*schema)?;
+            numbers::assume(&mut query, &*schema)?;
             lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
         }
         Ok(plan_rows(&lines))

@@ -270,7 +270,7 @@ impl Execution<'_> {
             overriding: false,
             returning: None,
         });
-        match self.changer(&insert).run(&insert, &self.within.began_writing).await {
+        match self.changer(&insert).run(&insert, &self.within.began_writing, &|_| Ok(())).await {
             Ok(changed) => Ok(changed.count),
             Err(error) => {
                 let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };

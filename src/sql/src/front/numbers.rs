@@ -5,6 +5,7 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::ddl_column::nextval_of;
+use crate::syntax::call::body_of;
 use crate::syntax::literal;
 use generics::walk;
 use model::error::nearest;
@@ -24,23 +25,41 @@ pub(super) async fn settle(
     cluster: &Arc<dyn Cluster>,
     deadline: Instant,
 ) -> Result<()> {
-    let mut found = Finder(Vec::new());
-    walk::change(query, &mut found)?;
-    if found.0.is_empty() {
+    let found = Finder::of(query, false)?;
+    if found.is_empty() {
         return Ok(());
     }
     if !is_computed_once(&query.body) {
-        return Err(Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
-            .with_hint("make it the DEFAULT of a column, or take the numbers in VALUES or a SELECT without FROM"));
+        return Err(for_each_row());
     }
-    let mut numbers = VecDeque::with_capacity(found.0.len());
-    for name in found.0 {
+    let mut numbers = VecDeque::with_capacity(found.len());
+    for Call { sequence: name, in_function } in found {
         let sequence = schema.sequence(&name).ok_or_else(|| no_such_sequence(&name, schema))?;
-        // Its name may have been a parameter, which the statement's rights do not tell of.
-        cluster.judge(&[Need { on: Target::Sequence(name), rights: Rights::USAGE }])?;
+        // Its name may have been a parameter, which the statement's rights do not tell of. A function's rights, which
+        // may be its owner's, were judged with the statement's.
+        if !in_function {
+            cluster.judge(&[Need { on: Target::Sequence(name), rights: Rights::USAGE }])?;
+        }
         numbers.extend(cluster.numbers(&sequence, 1, deadline).await?);
     }
     walk::change(query, &mut Filler(numbers))
+}
+
+/// Puts 1 in place of all `nextval` in a query that is only planned.
+///
+/// Errors: `NoSuchTable` and `Unsupported`, as `settle`.
+pub(super) fn assume(query: &mut Query, schema: &dyn Schema) -> Result<()> {
+    let number = |call: Call| match schema.sequence(&call.sequence) {
+        Some(_) => Ok(1),
+        None => Err(no_such_sequence(&call.sequence, schema)),
+    };
+    let numbers = Finder::of(query, true)?.into_iter().map(number).collect::<Result<_>>()?;
+    walk::change(query, &mut Filler(numbers))
+}
+
+fn for_each_row() -> Error {
+    Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
+        .with_hint("make it the DEFAULT of a column, or take the numbers in VALUES or a SELECT without FROM")
 }
 
 fn no_such_sequence(name: &str, schema: &dyn Schema) -> Error {
@@ -62,12 +81,51 @@ fn is_computed_once(body: &SetExpr) -> bool {
     }
 }
 
-/// The names of the sequences, in the order of the walk.
-struct Finder(Vec<String>);
+/// One `nextval`.
+struct Call {
+    sequence: String,
+    in_function: bool,
+}
 
-impl walk::Change for Finder {
-    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.0.extend(nextval_of(expr));
+/// Finds the calls, in the order of the walk.
+struct Finder {
+    found: Vec<Call>,
+    /// For each query around the place: whether it is part of a function, and whether it is computed once.
+    around: Vec<(bool, bool)>,
+    /// Whether the next query is a function's.
+    is_function_next: bool,
+}
+
+impl Finder {
+    /// Errors: `Unsupported` for a call in a function that would be computed for rows.
+    fn of(query: &Query, is_function: bool) -> Result<Vec<Call>> {
+        let mut finder = Finder { found: Vec::new(), around: Vec::new(), is_function_next: is_function };
+        walk::read(query, &mut finder)?;
+        Ok(finder.found)
+    }
+}
+
+impl walk::Read for Finder {
+    fn enter_query(&mut self, query: &Query) -> Result<()> {
+        let (in_function, is_once) = self.around.last().copied().unwrap_or((false, true));
+        let is_function = std::mem::take(&mut self.is_function_next);
+        self.around.push((in_function || is_function, is_once && is_computed_once(&query.body)));
+        Ok(())
+    }
+
+    fn leave_query(&mut self, _: &Query) -> Result<()> {
+        self.around.pop();
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        self.is_function_next |= body_of(expr).is_some();
+        let Some(sequence) = nextval_of(expr) else { return Ok(()) };
+        let (in_function, is_once) = self.around.last().copied().unwrap_or((false, true));
+        if in_function && !is_once {
+            return Err(for_each_row());
+        }
+        self.found.push(Call { sequence, in_function });
         Ok(())
     }
 }

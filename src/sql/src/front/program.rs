@@ -4,11 +4,12 @@
 //! The language is a part of the queries' one: what it takes, it means the same. What it does not take is refused by
 //! name.
 
+use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use crate::syntax::fold;
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
 use model::program::{Comparison, STEPS_MAX, Step};
-use model::{Code, ColumnType, Error, Program, Result, Table, Value};
+use model::{Code, ColumnType, Error, Program, Result, Table, Value, text};
 use sqlparser::ast::{
     self, BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
 };
@@ -125,6 +126,52 @@ fn converts_to(class: Class, ty: ColumnType) -> bool {
     }
 }
 
+/// A procedure's program compiles with a cast that it can not compute: the procedure may be stored already.
+///
+/// Errors: `WrongType` for such a cast.
+pub(super) fn check_casts(program: &Program) -> Result<()> {
+    program.steps.iter().try_for_each(|step| match step {
+        Step::Convert { from: Some(from), to } => check_cast(*from, *to),
+        _ => Ok(()),
+    })
+}
+
+/// The program of an expression over a procedure's variables; None when it takes the query engine.
+pub(super) fn of_variables(expr: &Expr, variables: &[ColumnType]) -> Option<Program> {
+    let (program, _) = compile(expr, Scope { table: "", columns: &[], variables, part: Part::Procedure }).ok()?;
+    check_casts(&program).is_ok().then_some(program)
+}
+
+fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {
+    if converts_to(class_of(from), to) {
+        return Ok(());
+    }
+    Err(Error::new(Code::WrongType, format!("a value of type {from} can not be cast to {to} here")))
+}
+
+/// A type whose values are of this kind.
+fn example_of(class: Class) -> Option<ColumnType> {
+    Some(match class {
+        Class::Null => return None,
+        Class::Boolean => ColumnType::Boolean,
+        Class::Number => ColumnType::Double,
+        Class::Text => ColumnType::Text,
+        Class::Bytes => ColumnType::Varbinary,
+        Class::Uuid => ColumnType::Uuid,
+        Class::Date => ColumnType::Date,
+        Class::Time => ColumnType::Time,
+        Class::Timestamp => ColumnType::Timestamp,
+    })
+}
+
+/// The kinds of numbers. An operation on two of them gives the later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Numeric {
+    Integer,
+    Decimal,
+    Float,
+}
+
 fn class_of_value(value: &Value) -> Class {
     match value {
         Value::Null | Value::Array(_) => Class::Null,
@@ -227,25 +274,45 @@ impl Compiler<'_> {
 
     fn cast(&mut self, expr: &Expr, to: ColumnType) -> Result<Class> {
         let class = self.expr(expr, Some(to))?;
-        if self.scope.part != Part::Conversion {
-            return self.push(Step::Cast(to), class_of(to));
+        let from = self.type_of(expr);
+        if self.scope.part == Part::Conversion {
+            if !converts_to(class, to) {
+                let message = format!("{expr} is {}, which can not be converted to {to}", name_of(class));
+                return Err(Error::new(Code::WrongType, message).with_hint("say how with USING"));
+            }
+            return self.push(Step::Convert { from, to }, class_of(to));
         }
-        if !converts_to(class, to) {
-            let message = format!("{expr} is {}, which can not be converted to {to}", name_of(class));
-            return Err(Error::new(Code::WrongType, message).with_hint("say how with USING"));
+        let Some(from) = from.or(example_of(class)) else { return self.push(Step::Cast(to), class_of(to)) };
+        if self.scope.part != Part::Procedure {
+            check_cast(from, to)?;
+            // The plain step where it is enough: instances of older builds know no other.
+            let is_plain = goes_into(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
+            return self
+                .push(if is_plain { Step::Cast(to) } else { Step::Convert { from: Some(from), to } }, class_of(to));
         }
-        self.push(Step::Convert { from: self.type_of(expr), to }, class_of(to))
+        match to {
+            ColumnType::Char { length } | ColumnType::Varchar { length } => {
+                self.push(Step::Convert { from: Some(from), to: ColumnType::Text }, Class::Text)?;
+                self.push(Step::Cut(length), Class::Text)?;
+                // A procedure keeps the texts of CHAR without padding.
+                self.push(Step::Convert { from: Some(to), to: ColumnType::Text }, Class::Text)
+            }
+            _ => self.push(Step::Convert { from: Some(from), to }, class_of(to)),
+        }
     }
 
     fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<Class> {
-        let text_like = |ty: ColumnType| class_of(ty) != Class::Number;
-        // A procedure reads the texts of CHAR without the spaces that pad them.
-        let like = like.filter(|ty| self.scope.part != Part::Procedure || !matches!(ty, ColumnType::Char { .. }));
         let value = match (value, like) {
-            (value @ Value::Text(_), Some(ty)) if text_like(ty) => value.clone().coerce(ty).or_else(|error| {
-                // A text that is too long for its column is merely equal to no value of it.
-                if class_of(ty) == Class::Text { Ok(value) } else { Err(error) }
-            })?,
+            // A procedure reads the texts of CHAR without the spaces that pad them.
+            (Value::Text(text), Some(ColumnType::Char { .. })) if self.scope.part == Part::Procedure => {
+                Value::Text(text.trim_end_matches(' ').to_owned())
+            }
+            (value @ Value::Text(_), Some(ty)) if class_of(ty) != Class::Number => {
+                text::assigned(value.clone(), ty).or_else(|error| {
+                    // A text that is too long for its column is merely equal to no value of it.
+                    if class_of(ty) == Class::Text { Ok(value) } else { Err(error) }
+                })?
+            }
             (value, _) => value,
         };
         let class = class_of_value(&value);
@@ -334,14 +401,26 @@ impl Compiler<'_> {
                 self.of_class(right, Class::Boolean)?;
                 return self.push(if *op == B::And { Step::And } else { Step::Or }, Class::Boolean);
             }
-            B::StringConcat => {
-                self.of_class(left, Class::Text)?;
-                self.of_class(right, Class::Text)?;
-                return self.push(Step::Concatenate, Class::Text);
-            }
+            B::StringConcat => return self.concatenate(left, right),
             other => return self.arithmetic(left, other, right),
         };
         self.compare(left, right, Step::Compare(comparison))
+    }
+
+    /// `||` joins a text with the text of any value but bytes.
+    fn concatenate(&mut self, left: &Expr, right: &Expr) -> Result<Class> {
+        let mut classes = [Class::Null; 2];
+        for (side, class) in [left, right].into_iter().zip(&mut classes) {
+            *class = self.expr(side, None)?;
+            if !matches!(*class, Class::Text | Class::Null) {
+                self.push(Step::Convert { from: self.type_of(side), to: ColumnType::Text }, Class::Text)?;
+            }
+        }
+        if classes.contains(&Class::Bytes) || !classes.iter().any(|class| matches!(class, Class::Text | Class::Null)) {
+            let [a, b] = classes.map(name_of);
+            return Err(Error::new(Code::WrongType, format!("{left} || {right}: {a} and {b} do not go together")));
+        }
+        self.push(Step::Concatenate, Class::Text)
     }
 
     fn arithmetic(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Class> {
@@ -353,11 +432,13 @@ impl Compiler<'_> {
             BinaryOperator::Modulo => Step::Remainder,
             other => return Err(Error::new(Code::Unsupported, format!("the operator {other} is not supported here"))),
         };
-        if step == Step::Divide && [left, right].iter().any(|side| self.is_decimal(side)) {
+        let of_decimals = step == Step::Divide && self.numeric(left).max(self.numeric(right)) == Numeric::Decimal;
+        if of_decimals && self.scope.part != Part::Procedure {
             let error =
                 Error::new(Code::Unsupported, format!("{left} / {right}: division of decimals in a definition"));
             return Err(error.with_hint("multiply instead, or CAST to DOUBLE PRECISION"));
         }
+        let step = if of_decimals { Step::DivideDecimals } else { step };
         let classes = (self.expr(left, None)?, self.expr(right, None)?);
         match classes {
             (Class::Date, Class::Number) if matches!(step, Step::Add | Step::Subtract) => self.push(step, Class::Date),
@@ -371,9 +452,24 @@ impl Compiler<'_> {
         }
     }
 
-    fn is_decimal(&self, expr: &Expr) -> bool {
-        matches!(self.type_of(expr), Some(ColumnType::Decimal { .. }))
-            || matches!(literal::constant(expr), Some(Ok(Value::Decimal(_))))
+    /// The kind of number that an expression gives, whatever its operands' values are. Integer for what is no number.
+    fn numeric(&self, expr: &Expr) -> Numeric {
+        match (self.type_of(expr), literal::constant(expr), expr) {
+            (Some(ColumnType::Decimal { .. }), ..) | (_, Some(Ok(Value::Decimal(_))), _) => Numeric::Decimal,
+            (Some(ColumnType::Real | ColumnType::Double), ..) | (_, Some(Ok(Value::Double(_))), _) => Numeric::Float,
+            (.., Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. }) => self.numeric(inner),
+            (.., Expr::BinaryOp { left, right, .. }) => self.numeric(left).max(self.numeric(right)),
+            (.., Expr::Function(function)) => match function.name.to_string().to_lowercase().as_str() {
+                AS_NUMERIC => Numeric::Decimal,
+                "abs" | "coalesce" => self.widest(&plain_arguments(function).unwrap_or_default()),
+                _ => Numeric::Integer,
+            },
+            _ => Numeric::Integer,
+        }
+    }
+
+    fn widest(&self, exprs: &[&Expr]) -> Numeric {
+        exprs.iter().map(|expr| self.numeric(expr)).max().unwrap_or(Numeric::Integer)
     }
 
     fn compare(&mut self, left: &Expr, right: &Expr, step: Step) -> Result<Class> {
@@ -394,14 +490,7 @@ impl Compiler<'_> {
 
     fn function(&mut self, expr: &Expr, function: &sqlparser::ast::Function) -> Result<Class> {
         let is_plain = function.filter.is_none() && function.over.is_none() && function.within_group.is_empty();
-        let args: Option<Vec<&Expr>> = match &function.args {
-            FunctionArguments::None => Some(Vec::new()),
-            FunctionArguments::List(list) if list.clauses.is_empty() && list.duplicate_treatment.is_none() => {
-                list.args.iter().map(plain_argument).collect()
-            }
-            _ => None,
-        };
-        let (true, Some(args)) = (is_plain, args) else { return Err(self.unsupported(expr)) };
+        let (true, Some(args)) = (is_plain, plain_arguments(function)) else { return Err(self.unsupported(expr)) };
         let name = function.name.to_string().to_lowercase();
         let one = |compiler: &mut Self, class: Class, step: Step, answer: Class| {
             compiler.of_class(args[0], class)?;
@@ -420,6 +509,14 @@ impl Compiler<'_> {
             ("trim" | "btrim", 1) => one(self, Class::Text, Step::Trim, Class::Text),
             ("abs", 1) => one(self, Class::Number, Step::Absolute, Class::Number),
             ("coalesce", 1..) => self.coalesce(&args),
+            (AS_NUMERIC, 2) if self.scope.part == Part::Procedure => {
+                self.expr(args[0], None)?;
+                self.push(Step::ToDecimal, Class::Number)
+            }
+            (TRIM_PADDING, 1) if self.scope.part == Part::Procedure => {
+                let step = Step::Convert { from: Some(ColumnType::Char { length: 1 }), to: ColumnType::Text };
+                one(self, Class::Text, step, Class::Text)
+            }
             ("now" | "current_timestamp" | "transaction_timestamp" | "statement_timestamp", 0) => {
                 self.changing(Step::Now, Class::Timestamp)
             }
@@ -442,6 +539,10 @@ impl Compiler<'_> {
             if at > 0 {
                 self.push(Step::Coalesce, class)?;
             }
+        }
+        // An integer in the place of a float must not be divided as one.
+        if self.widest(args) == Numeric::Float && args.iter().any(|arg| self.numeric(arg) != Numeric::Float) {
+            return self.push(Step::Cast(ColumnType::Double), class);
         }
         Ok(class)
     }
@@ -479,6 +580,17 @@ pub(super) fn variable(expr: &Expr) -> Option<usize> {
     let Expr::Value(value) = expr else { return None };
     let ast::Value::Placeholder(name) = &value.value else { return None };
     name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// The arguments of a call that has nothing but values in its parentheses.
+fn plain_arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
+    match &function.args {
+        FunctionArguments::None => Some(Vec::new()),
+        FunctionArguments::List(list) if list.clauses.is_empty() && list.duplicate_treatment.is_none() => {
+            list.args.iter().map(plain_argument).collect()
+        }
+        _ => None,
+    }
 }
 
 fn plain_argument(arg: &FunctionArg) -> Option<&Expr> {

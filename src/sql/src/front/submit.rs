@@ -44,6 +44,16 @@ pub(super) fn submits(insert: &Insert, schema: &dyn Schema) -> bool {
 }
 
 impl Execution<'_> {
+    /// Checks the clauses and columns of a submission, and computes nothing.
+    ///
+    /// Errors: those of INSERT; `Unsupported`.
+    pub(super) fn check_submission(&self, statement: &Statement, insert: &Insert) -> Result<()> {
+        check_clauses(insert)?;
+        let schema = self.cluster.schema();
+        let names = Names { schema: &*schema, text: self.text };
+        self.changer(statement).inserted_into(Arc::new(shape()), insert, &names).map(|_| ())
+    }
+
     /// Appends the MessagePack options of each task; returns how many they are.
     ///
     /// Errors: those of INSERT; `Unsupported`; `LimitExceeded`.

@@ -1,6 +1,7 @@
 //! What both halves of the crate know of SQL texts: the dialect, names, types, constants, and places in a text.
 
 pub mod balance;
+pub mod call;
 pub mod dialect;
 pub mod literal;
 mod operators;

@@ -38,6 +38,7 @@ pub mod zones;
 use crate::engine::errors::wrap;
 use crate::engine::limits::bounds::{Texts, check as check_bounds};
 use crate::engine::limits::counted;
+use crate::engine::plan::calls;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -193,6 +194,7 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         rows::functions(),
         sorted::functions(),
         vec![one_way()],
+        calls::functions(),
     ]
     .concat()
 }

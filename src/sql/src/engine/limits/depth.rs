@@ -5,7 +5,7 @@
 
 use generics::walk;
 use model::{Code, Error, Result};
-use sqlparser::ast::{Expr, Query};
+use sqlparser::ast::Expr;
 
 /// Levels of operators and functions inside one another. Chains of AND and OR are balanced by the front and so are short.
 pub const EXPR_DEPTH_MAX: usize = 128;
@@ -31,6 +31,6 @@ impl walk::Read for Depth {
 }
 
 /// Errors: `LimitExceeded`.
-pub fn check(query: &Query) -> Result<()> {
-    walk::read(query, &mut Depth { now: 0 })
+pub fn check(tree: &impl walk::Tree) -> Result<()> {
+    walk::read(tree, &mut Depth { now: 0 })
 }

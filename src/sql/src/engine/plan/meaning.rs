@@ -32,6 +32,7 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::concat::concatenated;
 use crate::engine::functions::{arithmetic, convert, is_ours, json_made, length_of, octets};
 use crate::engine::limits::bounds::bounded;
+use crate::engine::plan::calls;
 use crate::engine::plan::compared::{
     check_kinds, comparable, field_of, in_list, in_subquery, null_if, of_one_type, padded_again, padded_length,
     quantified, unpadded,
@@ -41,6 +42,7 @@ use crate::engine::plan::guards;
 use crate::engine::plan::sets;
 use crate::engine::plan::unnest::{refreshed, same_values, subquery_of};
 use crate::engine::types::mark_of;
+use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -310,6 +312,7 @@ fn function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResul
 fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => null_if(args, schema),
+        (AS_NUMERIC, [value, otherwise]) => calls::numeric(value, otherwise, schema).map(Some),
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
             Ok(Some(octets(value.clone())))
         }
@@ -410,7 +413,7 @@ fn is_of_outer(params: &AggregateFunctionParams, schema: &DFSchema) -> bool {
         |is: &dyn Fn(&Expr) -> bool| parts.iter().any(|part| part.exists(&mut |part| Ok(is(part))).unwrap_or(false));
     let looks_outside = has(&|part| match subquery_of(part) {
         Some(subquery) => subquery.outer_ref_columns.iter().any(|column| !is_of(column, schema)),
-        None => matches!(part, Expr::OuterReferenceColumn(..)),
+        None => matches!(part, Expr::OuterReferenceColumn(_, column) if !calls::is_argument(column)),
     });
     let looks_inside = has(&|part| match subquery_of(part) {
         Some(subquery) => subquery.outer_ref_columns.iter().any(|column| is_of(column, schema)),

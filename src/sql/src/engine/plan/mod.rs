@@ -3,6 +3,7 @@
 
 pub mod barriers;
 pub mod branches;
+pub mod calls;
 pub mod compared;
 pub mod dates;
 pub mod dependencies;

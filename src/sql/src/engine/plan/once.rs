@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// What the name of such a part begins with; a number follows.
 pub const NAME: &str = "once:";
+/// The same for a part that runs first though its name stands only once: see `calls`.
+pub const ALWAYS: &str = "once:always:";
 
 /// Functions whose result is another one each time.
 const DICE: [&str; 5] = ["random", "uuid", "gen_random_uuid", "uuidv4", "uuidv7"];
@@ -99,7 +101,7 @@ pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
     // A part that is correlated with a query outside is computed for each of its rows.
     let mut shared: BTreeMap<String, SubqueryAlias> = BTreeMap::new();
     for (name, (count, alias)) in parts {
-        if count > 1 && free(&alias.input)?.is_empty() {
+        if (count > 1 || name.starts_with(ALWAYS)) && free(&alias.input)?.is_empty() {
             shared.insert(name, alias);
         }
     }

@@ -7,6 +7,7 @@ use crate::engine::resolve::outputs::{Naming, no_values};
 use crate::engine::resolve::scope::{Level, ambiguous, with_nearest};
 use crate::engine::resolve::select::bare;
 use crate::syntax::PUBLIC;
+use crate::syntax::call::FunctionCall;
 use crate::syntax::fold;
 use crate::syntax::parts::query;
 use generics::walk;
@@ -20,7 +21,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 impl Resolver<'_> {
     /// Resolves all names of a part of a query, in its subqueries too.
     pub fn exprs(&mut self, part: &mut impl walk::Tree) -> Result<()> {
-        walk::change(part, &mut Names { resolver: self, resolved: Vec::new(), scalar: None, takes_row: false })
+        let mut names = Names { resolver: self, resolved: Vec::new(), call: None, scalar: None, takes_row: false };
+        walk::change(part, &mut names)
     }
 
     /// What a name by itself stands for: a column of the innermost query that has one, or a column of the result where these may
@@ -145,6 +147,8 @@ struct Names<'r, 'a> {
     resolver: &'r mut Resolver<'a>,
     /// Queries that have been resolved; the walk is shown others in their places.
     resolved: Vec<Query>,
+    /// The call of a user's function that the walk is at. It is resolved when the walk leaves its emptied place.
+    call: Option<FunctionCall>,
     /// The name for the column of the next query.
     scalar: Option<String>,
     /// Whether the next expression may be a whole row.
@@ -168,6 +172,7 @@ impl walk::Change for Names<'_, '_> {
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.call = FunctionCall::take_from(expr);
         match expr {
             Expr::Subquery(query) => self.scalar = Some(name_of_scalar(query)),
             Expr::CompoundFieldAccess { root, access_chain } => with_whole_name(root, access_chain),
@@ -182,6 +187,10 @@ impl walk::Change for Names<'_, '_> {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(call) = self.call.take() {
+            *expr = self.resolver.call(call)?;
+            return Ok(());
+        }
         if let Some(table) = self.row_named(expr) {
             if !std::mem::take(&mut self.takes_row) {
                 return Err(row_as_value());

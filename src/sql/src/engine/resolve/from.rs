@@ -69,7 +69,7 @@ impl Resolver<'_> {
     }
 
     /// A name for a table that nothing else has that can be seen from within its query.
-    fn planned(&self, name: &str, before: &[Scope]) -> String {
+    pub fn planned(&self, name: &str, before: &[Scope]) -> String {
         let around = self.levels.iter().flat_map(Level::relations);
         let beside = before.iter().flat_map(|scope| &scope.relations);
         let seen = around.chain(beside).map(|relation| &relation.planned);
@@ -78,6 +78,9 @@ impl Resolver<'_> {
     }
 
     fn factor(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Scope> {
+        if let Some(scope) = self.call_in_from(factor, before)? {
+            return Ok(scope);
+        }
         match factor {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
             TableFactor::Table { name, alias: known_as, args: Some(_), .. }
@@ -121,7 +124,7 @@ impl Resolver<'_> {
     }
 
     /// Resolves what can see the tables before it in the same FROM.
-    fn laterally<T>(&mut self, before: &mut Vec<Scope>, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub fn laterally<T>(&mut self, before: &mut Vec<Scope>, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.levels.push(Level { scopes: std::mem::take(before), ..Level::default() });
         let resolved = resolve(self);
         *before = self.levels.pop().unwrap_or_default().scopes;

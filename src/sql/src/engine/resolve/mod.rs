@@ -19,6 +19,7 @@
 //!
 //! Comes in: a query as it was parsed, or one that was resolved before. Goes out: plain SQL, and what users call its columns.
 
+mod calls;
 mod exprs;
 mod from;
 mod groups;
@@ -54,6 +55,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         defined: Vec::new(),
         operands: 0,
         once: 0,
+        functions: 0,
         mistaken: BTreeSet::new(),
         copies: Copies::new(),
     };
@@ -76,6 +78,8 @@ struct Resolver<'a> {
     operands: usize,
     /// Parts of WITH that run once.
     once: usize,
+    /// Calls of users' functions whose queries the place is in.
+    functions: usize,
     /// Tables that the planner would take for columns, by their planned names.
     mistaken: BTreeSet<String>,
     copies: Copies,

@@ -44,6 +44,8 @@ impl Resolver<'_> {
                 }
                 false => unused(&name, |planned| {
                     self.defined.iter().any(|defined| defined.planned == planned)
+                        // A function's arguments may read a table of this name.
+                        || (self.functions > 0 && self.hidden.iter().any(|hidden| hidden == planned))
                         || (planned != name && self.schema.table(planned).is_some())
                 }),
             };

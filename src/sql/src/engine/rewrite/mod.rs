@@ -27,6 +27,7 @@ mod lateral;
 mod newlines;
 mod rows;
 mod typed;
+pub mod volatile;
 
 use crate::syntax::{fold, parts};
 pub use calls::is_aggregate_by_spelling;

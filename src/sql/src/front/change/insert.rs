@@ -5,7 +5,6 @@ use crate::front::change::arbiter::Arbiter;
 use crate::front::change::returning::Returning;
 use crate::front::change::{Changer, Plan};
 use crate::front::names::Names;
-use crate::front::numbers;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
@@ -77,8 +76,7 @@ impl Changer<'_> {
     ) -> Result<Vec<GivenRow>> {
         Ok(match rows {
             InsertRows::Constant(rows) => rows,
-            InsertRows::Query { mut query, defaults } => {
-                numbers::settle(&mut query, &*self.cluster.schema(), self.cluster, self.deadline).await?;
+            InsertRows::Query { query, defaults } => {
                 // Without a list of columns, those at the end may be missing.
                 let least = if insert.columns.is_some() { width } else { 1 };
                 let rows = self.rows_within(query, least..=width).await?;

@@ -20,6 +20,7 @@ pub(super) use insert::InsertRows;
 use crate::cluster::{Cluster, RowChange};
 use crate::front::change::moved::Moved;
 use crate::front::execute::RowSet;
+use crate::front::numbers;
 use crate::front::parse::parse;
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
@@ -72,6 +73,9 @@ pub struct Changer<'a> {
     pub stop: &'a Stop,
 }
 
+/// Looks at the rows of RETURNING before anything is written.
+pub type RowCheck<'a> = &'a (dyn Fn(&RowSet) -> Result<()> + Sync);
+
 /// What a statement did.
 pub struct Changed {
     /// Rows changed.
@@ -93,14 +97,15 @@ struct Plan {
 
 impl Changer<'_> {
     /// Carries out the statement. `began_writing` is set before the first write, when the statement can no longer be
-    /// tried again as if nothing had happened.
+    /// tried again as if nothing had happened. `check` may refuse the rows of RETURNING before that.
     ///
     /// Errors: those of names and types before anything is written; `DuplicateKey` and the like from the storages;
     /// `Unknown` when a part was written and the rest was not, with the count.
-    pub async fn run(&self, statement: &Statement, began_writing: &AtomicBool) -> Result<Changed> {
+    pub async fn run(&self, statement: &Statement, began_writing: &AtomicBool, check: RowCheck<'_>) -> Result<Changed> {
         let mut attempt = 0;
         loop {
             let plan = self.plan(statement).await?;
+            plan.returned.iter().try_for_each(check)?;
             began_writing.store(true, Ordering::Relaxed);
             let written = match plan.moved {
                 Some(moved) => self.move_rows(&plan.table, moved).await,
@@ -153,7 +158,9 @@ impl Changer<'_> {
 
     /// All rows of a query whose number of columns is in `widths`.
     async fn rows_within(&self, mut query: Box<Query>, widths: RangeInclusive<usize>) -> Result<Vec<Vec<Value>>> {
-        views::expand(&mut query, &*self.cluster.schema())?;
+        let schema = self.cluster.schema();
+        views::expand(&mut query, &*schema)?;
+        numbers::settle(&mut query, &*schema, self.cluster, self.deadline).await?;
         let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
         if !widths.contains(&found) {

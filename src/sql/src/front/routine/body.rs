@@ -52,6 +52,16 @@ pub struct IntoTarget {
     pub is_strict: bool,
 }
 
+/// Whether a statement changes rows and returns them.
+pub fn has_returning(statement: &Statement) -> bool {
+    match statement {
+        Statement::Insert(insert) => insert.returning.is_some(),
+        Statement::Update(update) => update.returning.is_some(),
+        Statement::Delete(delete) => delete.returning.is_some(),
+        _ => false,
+    }
+}
+
 /// RAISE EXCEPTION
 #[derive(Clone, Debug, PartialEq)]
 pub struct Raise {
@@ -67,12 +77,16 @@ impl Raise {
         let mut message = String::new();
         for (at, text) in texts.iter().enumerate() {
             message.push_str(text);
-            match values.get(at) {
-                Some(Value::Text(value)) => message.push_str(value),
-                Some(value) => message.push_str(&value.to_string()),
-                None => {}
-            }
+            message.extend(values.get(at).map(shown));
         }
         message
+    }
+}
+
+/// A value as a text, without quotes.
+pub fn shown(value: &Value) -> String {
+    match value {
+        Value::Text(text) => text.clone(),
+        other => other.to_string(),
     }
 }

@@ -2,12 +2,13 @@
 //! then and not in a call.
 
 use crate::front::execute::Execution;
-use crate::front::program::{Part, Scope, compile};
+use crate::front::program::of_variables;
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::routine::body::Step;
 use crate::front::routine::run::selecting;
 use crate::front::statement::Statement;
+use crate::front::submit;
 use model::routine::Routine;
 use model::{Code, ColumnType, Decimal, Result, Value};
 use sqlparser::ast::Expr;
@@ -19,15 +20,12 @@ impl Execution<'_> {
     /// Errors: those of names and clauses. What depends on values is left to the calls.
     pub(in crate::front) async fn check_body(&self, routine: &Routine) -> Result<()> {
         let procedure = Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema())?;
-        if procedure.script.is_some() {
-            return Ok(());
+        if let Some(script) = procedure.script {
+            return script.refusal.map_or(Ok(()), Err);
         }
         let types: Vec<ColumnType> = procedure.body.variables.iter().map(|variable| variable.ty).collect();
         let params: Vec<Value> = types.iter().map(|ty| sample(*ty)).collect();
         let inner = Execution { text: &routine.body, params: &params, ..*self };
-        let is_simple = |expr: &&Expr| {
-            compile(expr, Scope { table: "", columns: &[], variables: &types, part: Part::Procedure }).is_ok()
-        };
         let mut statements = Vec::new();
         let mut exprs: Vec<&Expr> = procedure.body.variables.iter().filter_map(|v| v.initial.as_ref()).collect();
         let mut left: Vec<&Vec<Step>> = vec![&procedure.body.steps];
@@ -52,7 +50,7 @@ impl Execution<'_> {
                 }
             }
         }
-        for expr in exprs.into_iter().filter(|expr| !is_simple(expr)) {
+        for expr in exprs.into_iter().filter(|expr| of_variables(expr, &types).is_none()) {
             statements.push(Statement::Query(selecting(expr.clone())?));
         }
         for statement in &statements {
@@ -61,6 +59,10 @@ impl Execution<'_> {
             match self.cluster.judge(&needs) {
                 Err(error) if error.code == Code::AccessDenied => continue,
                 judged => judged?,
+            }
+            if let Some(insert) = submit::submission(statement, &*self.cluster.schema()) {
+                inner.check_submission(statement, insert)?;
+                continue;
             }
             match inner.explain(statement, false).await {
                 Err(error) if is_of_the_text(error.code) => return Err(error),

@@ -3,13 +3,14 @@
 use crate::cluster::Schema;
 use crate::front::ddl_column::nextval_of;
 use crate::front::names::{Names, Relation};
-use crate::front::program::{Part, Scope, compile, condition};
+use crate::front::program::{Part, Scope, check_casts, compile, condition};
 use crate::front::rights;
 use crate::front::routine::body::{self, Body, IntoTarget};
 use crate::front::routine::run::selecting;
 use crate::front::routine::script::{Action, Keyed, ROW, Script, Step, Taken, Target};
-use crate::front::routine::{arranged, function, metadata, procedure, read, wrong_width};
+use crate::front::routine::{arranged, function, metadata, procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
+use crate::front::submit;
 use crate::syntax::{Name, fold, plain_select};
 use crud::Layout;
 use crud::wire::Verb;
@@ -193,6 +194,7 @@ impl<'a> Compiler<'a> {
         let types = self.types(frame);
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::Budget::default())?;
+        function::inline(&mut expr)?;
         let program = condition(&expr, scope(row, &types))?;
         Ok(self.moved(program, frame))
     }
@@ -204,6 +206,7 @@ impl<'a> Compiler<'a> {
 
     /// The program with its variables where the script has them.
     fn moved(&mut self, mut program: Program, frame: &Frame<'_>) -> Program {
+        self.script.refusal = self.script.refusal.take().or_else(|| check_casts(&program).err());
         for step in &mut program.steps {
             match step {
                 Instruction::Column(position) if *position < ROW && *position < frame.types.len() => {
@@ -223,6 +226,7 @@ impl<'a> Compiler<'a> {
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::Budget::default())?;
         walk::change(&mut expr, &mut Numbers { compiler: self, variables: frame.types.len() })?;
+        function::inline(&mut expr)?;
         Ok(expr)
     }
 
@@ -431,6 +435,9 @@ impl<'a> Compiler<'a> {
     }
 
     fn insert(&mut self, insert: &Insert, frame: &Frame<'_>) -> Result<Action> {
+        if submit::submits(insert, self.schema) {
+            return Err(tasks::unsupported("the task's INSERT within IF or in a procedure that it calls"));
+        }
         let table = self.table(&insert.table)?;
         if insert.returning.is_some() || insert.overriding {
             return Err(not_on_keys("INSERT with RETURNING or OVERRIDING is not supported in a procedure that writes"));

@@ -1,53 +1,88 @@
-//! Functions in statements: each call gives way to what the function says, as views do.
+//! Functions in statements: each call gets the function's query attached, and its arguments and result converted.
 //!
-//! A function of one expression becomes that expression, and one that asks tables a subquery with the arguments in it.
-//! There, a name in an argument could mean a column of the function's own tables: such a call is refused.
+//! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
+//! `syntax::call`.
 
 use crate::cluster::Schema;
 use crate::front::change::{quoted, template};
-use crate::front::ddl_column::nextval_of;
 use crate::front::execute::Execution;
-use crate::front::rights;
 use crate::front::routine::body::{Body, Step};
 use crate::front::routine::{arranged, calls_itself, names, parse, wrong_width};
-use crate::front::statement::{Call, Statement};
-use crate::front::views;
+use crate::front::statement::Statement;
+use crate::front::{numbers, rights, views};
 use crate::functions;
-use crate::syntax::{Name, PUBLIC, fold, literal, plain_select};
+use crate::syntax::call::{self, AS_NUMERIC, Contents, FunctionCall, TRIM_PADDING, builtin, expression_of};
+use crate::syntax::parts::{alias, alone, column, derived, select};
+use crate::syntax::{Name, PUBLIC, fold, literal};
 use generics::walk::{self, Change};
 use model::routine::{CALL_DEPTH_MAX, Language, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Need, Result, Target};
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{Code, ColumnType, Error, Need, Result, Target, Value};
 use sqlparser::ast::{
-    self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, Select,
-    SelectItem, SetExpr, TableAlias, TableFactor,
+    self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
+    SetExpr, TableAlias, TableAliasColumnDef, TableFactor, ValueWithSpan,
 };
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// Functions that give another value each time.
-const VOLATILE: [&str; 5] = ["random", "rand", "gen_random_uuid", "uuid", "nextval"];
+/// The digits behind the point that a float or a text keeps as a DECIMAL: those of a DECIMAL without a scale.
+const INEXACT_SCALE: u8 = 10;
+/// The parts of arguments that `inline` copies for one expression.
+const INLINED_PARTS_MAX: usize = 100_000;
 
-/// How much may still be put in place of calls, those inside views included.
+/// How many calls a statement may still have, those inside views included.
 pub(in crate::front) struct Budget {
     calls: usize,
     /// Each body is parsed as often as it is called.
     bytes: usize,
-    /// Parts of arguments, which are copied to each place that reads them.
-    parts: usize,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Self { calls: 1_000, bytes: 4 << 20, parts: 100_000 }
+        Self { calls: 1_000, bytes: 4 << 20 }
     }
 }
 
-/// Puts what functions say in place of their calls.
+/// Attaches the queries of functions to their calls.
 ///
-/// Errors: `NoSuchFunction`; `InvalidStatement` for a name that could be a column of the function's tables, `Argument`,
-/// `LimitExceeded`.
+/// Errors: `NoSuchFunction`, `Argument`, `LimitExceeded`.
 pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema, budget: &mut Budget) -> Result<()> {
     walk::change(tree, &mut Expansion { schema, budget, depth: 0 })
+}
+
+/// Replaces the expanded calls of an expression with the functions' expressions, for a script. A script has no
+/// subqueries or aggregates, so there is no scope in which a name or a row could be mistaken.
+///
+/// Errors: `Unsupported` for a function with FROM, and for a volatile argument that is read twice; `LimitExceeded`.
+pub(super) fn inline(expr: &mut Expr) -> Result<()> {
+    struct Inliner {
+        parts_left: usize,
+    }
+    impl Change for Inliner {
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            let Some(FunctionCall { name, body, arguments }) = FunctionCall::take_from(expr) else { return Ok(()) };
+            let unsupported = |what: &str, hint: &str| {
+                let message = format!("function \"{name}\" {what}: this is not supported in a procedure that writes");
+                Error::new(Code::Unsupported, message).with_hint(hint)
+            };
+            let value = expression_of(&body).filter(|value| !Contents::of(value, &|_| false).has_subquery);
+            let mut value = value.cloned().ok_or_else(|| unsupported("reads rows", "SELECT the row INTO variables"))?;
+            let mut is_read = vec![false; arguments.len()];
+            call::fill(&mut value, &mut |at| {
+                let argument = &arguments[at];
+                if std::mem::replace(&mut is_read[at], true) && Contents::of(argument, &|_| false).is_volatile {
+                    return Err(unsupported("reads a volatile argument twice", "assign the argument to a variable"));
+                }
+                self.parts_left = self.parts_left.checked_sub(parts_of(argument)).ok_or_else(|| {
+                    Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
+                })?;
+                Ok(argument.clone())
+            })?;
+            *expr = value;
+            Ok(())
+        }
+    }
+    walk::change(expr, &mut Inliner { parts_left: INLINED_PARTS_MAX })
 }
 
 /// The functions that a query calls, not those in their bodies.
@@ -156,37 +191,27 @@ impl Change for Expansion<'_> {
             let message = format!("function \"{}\" returns rows, and stands where a value is needed", routine.name);
             return Err(Error::new(Code::InvalidStatement, message).with_hint("put it into FROM"));
         };
-        let query = self.body(&routine, arguments)?;
-        let value = match expression_of(&query) {
-            Some(value) => value.clone(),
-            None => Expr::Subquery(query),
-        };
-        *expr = cast(value, ty)?;
+        *expr = converted(self.call(&routine, arguments)?.into_expr(), ty)?;
         Ok(())
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let Some((routine, arguments, alias)) = call_in_from(factor, self.schema) else { return Ok(()) };
-        let alias = alias.clone().unwrap_or_else(|| TableAlias {
-            explicit: true,
-            name: quoted(&routine.name),
-            columns: Vec::new(),
-            at: None,
-        });
+        let Some((routine, arguments, known_as)) = call_in_from(factor, self.schema) else { return Ok(()) };
+        let known_as = known_as.clone().unwrap_or_else(|| alias(&routine.name));
         let columns = match &routine.returns {
             Returns::Rows(columns) => columns.clone(),
-            Returns::Value(ty) => vec![(fold(&alias.name).text, *ty)],
+            Returns::Value(ty) => vec![(fold(&known_as.name).text, *ty)],
             Returns::Nothing => Vec::new(),
         };
-        let subquery = with_columns(self.body(&routine, arguments)?, &columns)?;
-        *factor = TableFactor::Derived { lateral: false, subquery, alias: Some(alias), sample: None };
+        let call = self.call(&routine, arguments)?;
+        *factor = FunctionCall { body: with_columns(*call.body, &columns)?, ..call }.into_table(known_as);
         Ok(())
     }
 }
 
 impl Expansion<'_> {
-    /// The function's query with the arguments in it, and without other functions but those of the arguments.
-    fn body(&mut self, routine: &Routine, arguments: &[FunctionArg]) -> Result<Box<Query>> {
+    /// A call with the function's query, whose own calls are expanded. Those in the arguments are left to the walk.
+    fn call(&mut self, routine: &Routine, arguments: &[FunctionArg]) -> Result<FunctionCall> {
         let limit = |message: String| Err(Error::new(Code::LimitExceeded, message));
         if self.depth >= CALL_DEPTH_MAX {
             return limit(format!("functions call one another at most {CALL_DEPTH_MAX} deep"));
@@ -195,33 +220,26 @@ impl Expansion<'_> {
             (Some(calls), Some(bytes)) => (self.budget.calls, self.budget.bytes) = (calls, bytes),
             _ => return limit("the functions that a statement calls are too many, or too long together".into()),
         }
-        let call = Call { name: Name { text: routine.name.clone(), at: None }, arguments: given(routine, arguments)? };
-        let mut values = Vec::with_capacity(routine.parameters.len());
-        for (argument, parameter) in arranged(routine, &call.arguments)?.into_iter().zip(&routine.parameters) {
+        let given = given(routine, arguments)?;
+        let mut arguments = Vec::with_capacity(routine.parameters.len());
+        for (argument, parameter) in arranged(routine, &given)?.into_iter().zip(&routine.parameters) {
             let value = match (argument, &parameter.default) {
                 (Some(argument), _) => argument.clone(),
                 (None, Some(default)) => literal::expression(default),
                 (None, None) => return Err(Error::internal("a parameter has no value")),
             };
-            values.push(cast(value, parameter.ty)?);
+            arguments.push(converted(value, parameter.ty)?);
         }
-        // What an argument calls stands in it before it is judged.
-        values.iter_mut().try_for_each(|value| walk::change(value, self))?;
-        let mut query = definition(routine, self.schema)?;
-        let reads_rows = expression_of(&query).is_none_or(has_subquery);
-        if reads_rows {
-            check_names(routine, &mut query, &mut values, self.schema)?;
-        }
+        let mut body = definition(routine, self.schema)?;
         self.depth += 1;
-        walk::change(&mut query, self)?;
+        walk::change(&mut body, self)?;
         self.depth -= 1;
-        // No name of the statement's own can come between.
-        views::walk_tables(&mut query, |factor, name| {
+        // A WITH of the calling statement can not hide the function's tables then.
+        views::walk_tables(&mut body, |factor, name| {
             views::qualify(factor, &name);
             Ok(())
         })?;
-        fill(routine, &mut query, &values, reads_rows, &mut self.budget.parts)?;
-        Ok(query)
+        Ok(FunctionCall { name: routine.name.clone(), body, arguments })
     }
 }
 
@@ -234,17 +252,32 @@ fn given(routine: &Routine, arguments: &[FunctionArg]) -> Result<Vec<(Option<Nam
     arguments.iter().map(|argument| one(argument).ok_or_else(wrong)).collect()
 }
 
-/// The query that a function is, with `$1` for its first parameter.
+/// The query that a function is, with placeholders for its parameters.
 ///
 /// Errors: `Unsupported` for any other body.
 fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
+    /// The number of parameters. The only other placeholder in a body is that of CURRENT_USER.
+    struct Parameters(usize);
+    impl Change for Parameters {
+        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
+            let ast::Value::Placeholder(name) = &value.value else { return Ok(()) };
+            let at = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
+            let at = at.filter(|at| *at < self.0).ok_or_else(|| {
+                Error::new(Code::Unsupported, "CURRENT_USER in a function is not supported")
+                    .with_hint("make it a parameter")
+            })?;
+            value.value = call::parameter(at);
+            Ok(())
+        }
+    }
     let Body { mut variables, steps } = parse::parse_body(&routine.body, routine.language, &routine.parameters)?;
     variables.truncate(routine.parameters.len());
     let mut body = Body { variables, steps };
     names::bind(&mut body, &routine.name, schema)?;
-    if let [Step::Statement { statement, into: None }] = &body.steps[..]
-        && let Statement::Query(query) = &**statement
+    if let [Step::Statement { statement, into: None }] = &mut body.steps[..]
+        && let Statement::Query(query) = &mut **statement
     {
+        walk::change(query, &mut Parameters(routine.parameters.len()))?;
         let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
         return if hides_rows { views::behind_barrier(query.clone()) } else { Ok(query.clone()) };
     }
@@ -252,20 +285,35 @@ fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
     Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))
 }
 
-/// The expression of a query that is nothing else.
-fn expression_of(query: &Query) -> Option<&Expr> {
-    let select = plain_select(query).filter(|_| query.limit_clause.is_none())?;
-    if !select.from.is_empty() || select.selection.is_some() {
-        return None;
-    }
-    match &select.projection[..] {
-        [SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }] => Some(expr),
+/// An argument or a result as a value of its declared type. As in PostgreSQL, the declared length and scale neither cut
+/// nor round it.
+fn converted(value: Expr, ty: ColumnType) -> Result<Expr> {
+    let quoted_literal = match literal::constant(&value) {
+        Some(Ok(Value::Text(text))) => Some(text),
         _ => None,
+    };
+    match (ty, quoted_literal) {
+        (ColumnType::Varchar { .. }, _) => cast(value, ColumnType::Text),
+        // A literal is padded when it is compared with a CHAR column, so it can choose an index.
+        (ColumnType::Char { .. }, Some(text)) => {
+            Ok(Expr::Nested(Box::new(literal::expression(&Value::Text(text.trim_end_matches(' ').to_owned())))))
+        }
+        (ColumnType::Char { .. }, None) => {
+            cast(builtin(TRIM_PADDING, [cast(value, ColumnType::Text)?]), ColumnType::Text)
+        }
+        (ColumnType::Decimal { precision, scale }, text) => {
+            let number = text.and_then(|text| text.trim().parse().ok()).map(Value::Decimal);
+            let scale = scale.max(INEXACT_SCALE.min(DECIMAL_PRECISION_MAX - (precision - scale)));
+            let inexact = ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale };
+            let inexact = literal::expression(&Value::Text(inexact.to_string()));
+            Ok(builtin(AS_NUMERIC, [number.as_ref().map_or(value, literal::expression), inexact]))
+        }
+        _ => cast(value, ty),
     }
 }
 
 /// `CAST((value) AS type)`
-fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
+pub(super) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
     let mut template = template(&format!("SELECT CAST(NULL AS {ty})"))?;
     if let SetExpr::Select(select) = &mut *template.body
         && let Some(SelectItem::UnnamedExpr(mut cast)) = select.projection.pop()
@@ -278,114 +326,14 @@ fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
 }
 
 /// The query with these names and types of its columns.
-fn with_columns(query: Box<Query>, columns: &[(String, ColumnType)]) -> Result<Box<Query>> {
-    let item = |(at, (name, ty)): (usize, &(String, ColumnType))| format!("CAST(c{at} AS {ty}) AS {}", quoted(name));
-    let items: Vec<String> = columns.iter().enumerate().map(item).collect();
-    let inner: Vec<String> = (0..columns.len()).map(|at| format!("c{at}")).collect();
-    let text = format!("SELECT {} FROM (SELECT 1) AS f({})", items.join(", "), inner.join(", "));
-    let mut template = template(&text)?;
-    let SetExpr::Select(select) = &mut *template.body else { return Err(Error::internal("a template is no SELECT")) };
-    if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
-        *subquery = query;
+fn with_columns(query: Query, columns: &[(String, ColumnType)]) -> Result<Box<Query>> {
+    let (mut items, mut inner) = (Vec::with_capacity(columns.len()), alias("f"));
+    for (at, (name, ty)) in columns.iter().enumerate() {
+        let own = format!("c{at}");
+        items.push(SelectItem::ExprWithAlias { expr: converted(column("f", &own), *ty)?, alias: quoted(name) });
+        inner.columns.push(TableAliasColumnDef { name: quoted(&own), data_type: None });
     }
-    Ok(template)
-}
-
-/// Refuses arguments with a name that the function's query could take for its own, and names in the query that only the
-/// statement around could have: a column that is gone.
-fn check_names(routine: &Routine, query: &mut Query, values: &mut [Expr], schema: &dyn Schema) -> Result<()> {
-    struct Outer<'a>(&'a dyn Fn(&Ident, bool) -> Result<()>);
-    impl Change for Outer<'_> {
-        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            match &*expr {
-                Expr::Identifier(name) => (self.0)(name, false),
-                Expr::CompoundIdentifier(parts) => parts.first().map_or(Ok(()), |first| (self.0)(first, true)),
-                _ => Ok(()),
-            }
-        }
-    }
-    let own = names::columns_in(query, schema)?;
-    let is_own = |name: &str| own.contains(name) || name.starts_with("column");
-    walk::change(
-        query,
-        &mut Outer(&|name, _| {
-            let name = fold(name).text;
-            if is_own(&name) {
-                return Ok(());
-            }
-            let message = format!("function \"{}\" reads \"{name}\", which its tables do not have", routine.name);
-            Err(Error::new(Code::NoSuchColumn, message).with_hint("CREATE OR REPLACE the function"))
-        }),
-    )?;
-    let clashes = |name: &Ident, is_table: bool| {
-        let name = fold(name).text;
-        if !own.contains(&name) {
-            return Ok(());
-        }
-        let message = format!("\"{name}\" in an argument could be one of function \"{}\" itself", routine.name);
-        let hint = match is_table {
-            true => "give the table another name with AS",
-            false => "write the column with its table: t.name",
-        };
-        Err(Error::new(Code::InvalidStatement, message).with_hint(hint))
-    };
-    values.iter_mut().try_for_each(|value| walk::change(value, &mut Outer(&clashes)))
-}
-
-/// Puts arguments in place of the parameters.
-///
-/// Errors: `Unsupported` for one that gives another value each time and is computed several times; `LimitExceeded`.
-fn fill(routine: &Routine, query: &mut Query, values: &[Expr], reads_rows: bool, parts_left: &mut usize) -> Result<()> {
-    struct Filler<'a> {
-        values: &'a [Expr],
-        uses: Vec<usize>,
-        parts: Vec<usize>,
-        parts_left: &'a mut usize,
-    }
-    impl Change for Filler<'_> {
-        // What is left in a place is not walked, so that placeholders in arguments stay.
-        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            let Expr::Value(value) = &*expr else { return Ok(()) };
-            let ast::Value::Placeholder(name) = &value.value else { return Ok(()) };
-            let at = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-            let Some((at, value)) = at.and_then(|at| Some((at, self.values.get(at)?))) else {
-                return Err(Error::new(Code::Unsupported, "CURRENT_USER in a function is not supported")
-                    .with_hint("make it a parameter"));
-            };
-            self.uses[at] += 1;
-            *self.parts_left = self.parts_left.checked_sub(self.parts[at]).ok_or_else(|| {
-                Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
-            })?;
-            *expr = value.clone();
-            Ok(())
-        }
-    }
-    let parts = values.iter().map(parts_of).collect();
-    let mut filler = Filler { values, uses: vec![0; values.len()], parts, parts_left };
-    walk::change(query, &mut filler)?;
-    for ((value, uses), parameter) in values.iter().zip(&filler.uses).zip(&routine.parameters) {
-        if (*uses > 1 || reads_rows) && is_volatile(value) {
-            let message = format!(
-                "\"{}\" of function \"{}\" would have another value each time it is read",
-                parameter.name, routine.name
-            );
-            return Err(Error::new(Code::Unsupported, message).with_hint("compute the argument in a subquery"));
-        }
-    }
-    Ok(())
-}
-
-fn has_subquery(expr: &Expr) -> bool {
-    struct Finder(bool);
-    impl walk::Read for Finder {
-        fn enter_query(&mut self, _: &Query) -> Result<()> {
-            self.0 = true;
-            Ok(())
-        }
-    }
-    let mut finder = Finder(false);
-    let _ = walk::read(expr, &mut finder);
-    finder.0
+    Ok(Box::new(select(items, vec![alone(derived(query, inner, false))], None)))
 }
 
 /// How many expressions there are in one.
@@ -400,22 +348,6 @@ fn parts_of(expr: &Expr) -> usize {
     let mut counter = Counter(0);
     let _ = walk::read(expr, &mut counter);
     counter.0
-}
-
-fn is_volatile(value: &Expr) -> bool {
-    struct Finder(bool);
-    impl walk::Read for Finder {
-        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            if let Expr::Function(call) = expr {
-                let name = call.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
-                self.0 |= name.is_some_and(|name| VOLATILE.contains(&name.as_str())) || nextval_of(expr).is_some();
-            }
-            Ok(())
-        }
-    }
-    let mut finder = Finder(false);
-    let _ = walk::read(value, &mut finder);
-    finder.0
 }
 
 impl Execution<'_> {
@@ -434,8 +366,11 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         let query = definition(routine, &*schema)?;
-        if let Some(expr) = expression_of(&query) {
-            check_rows(expr, &|name| engine.is_aggregate(name))?;
+        if let Some(expr) = expression_of(&query)
+            && Contents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
+        {
+            let message = "an aggregate or a window function in a function without FROM is not supported";
+            return Err(Error::new(Code::Unsupported, message));
         }
         let needs = rights::needs(&Statement::Query(query), &*schema)?;
         check_calls(routine, &needs, &*schema)?;
@@ -447,7 +382,8 @@ impl Execution<'_> {
         });
         let mut budget = Budget::default();
         let mut expansion = Expansion { schema: &*schema, budget: &mut budget, depth: 0 };
-        let mut body = expansion.body(routine, &samples.collect::<Vec<_>>())?;
+        let FunctionCall { name, mut body, arguments } = expansion.call(routine, &samples.collect::<Vec<_>>())?;
+        numbers::assume(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();
         let columns = match &routine.returns {
@@ -458,7 +394,9 @@ impl Execution<'_> {
         if found != columns.len() {
             return Err(wrong_width(found, columns.len()));
         }
-        let probe = views::without_rows(&*with_columns(body, &columns)?)?;
+        let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
+        let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
+        let probe = views::without_rows(&select(items, vec![alone(call.into_table(alias("f")))], None))?;
         engine.query(self.cluster, self.input(probe)).await?;
         Ok(Routine { needs, ..routine.clone() })
     }
@@ -484,20 +422,4 @@ fn check_calls(routine: &Routine, needs: &[Need], schema: &dyn Schema) -> Result
         }
     }
     Ok(())
-}
-
-/// Refuses what is computed over rows, where the function's call has other rows around it than its text.
-fn check_rows(expr: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<()> {
-    struct Finder<'a>(&'a dyn Fn(&str) -> bool);
-    impl walk::Read for Finder<'_> {
-        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-            let Expr::Function(call) = expr else { return Ok(()) };
-            let name = call.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
-            if call.over.is_some() || name.is_some_and(|name| (self.0)(&name)) {
-                return Err(Error::new(Code::Unsupported, format!("{expr} in a function without FROM")));
-            }
-            Ok(())
-        }
-    }
-    walk::read(expr, &mut Finder(is_aggregate))
 }

@@ -1,9 +1,9 @@
-//! Procedures: how a body is read, and the two ways to run it.
+//! Procedures: how a body is read, and the ways to run it.
 //!
 //! A body that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs by itself,
 //! so that what it reads still holds when it writes; that takes rows that are named by their keys. A body that only
 //! reads, or that is a single statement, is carried out step by step where it was called ([`run`]), and its statements
-//! may be any.
+//! may be any. One that submits a task beside other statements runs as `BEGIN; ...; COMMIT` does ([`tasks`]).
 
 mod body;
 mod check;
@@ -14,6 +14,8 @@ mod names;
 mod parse;
 pub(super) mod run;
 mod script;
+mod tasks;
+mod typed;
 
 pub use script::{Given, Script, Site};
 
@@ -35,6 +37,10 @@ pub struct Procedure {
     pub(super) body: Body,
     /// How the master of its rows runs it, if it is one transaction.
     pub script: Option<Script>,
+    /// The statements of a body that submits a task, which are one transaction.
+    pub(super) transaction: Option<Vec<Statement>>,
+    /// Whether it is one statement and nothing else, with the procedures that it calls.
+    pub(super) is_single: bool,
 }
 
 impl Procedure {
@@ -46,13 +52,15 @@ impl Procedure {
         let body = read(&routine, schema)?;
         let mut counts = Counts::default();
         counts.add(&body, (schema, &routine.name), 0)?;
+        let is_single = counts.steps == 1;
+        let transaction = if is_single { None } else { tasks::statements(&routine, &body, schema)? };
         let script = match compile::script(&routine, schema) {
-            _ if counts.writes == 0 && counts.statements != 1 => None,
-            // Nothing was read before it, and nothing can fail behind it.
-            Err(_) if counts.writes == 0 || counts.steps == 1 => None,
+            _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
+            // A single statement is all or nothing by itself: the rows that it returns are checked before it writes.
+            Err(_) | Ok(Script { refusal: Some(_), .. }) if counts.writes == 0 || is_single => None,
             result => Some(result?),
         };
-        Ok(Procedure { routine, body, script })
+        Ok(Procedure { routine, body, script, transaction, is_single })
     }
 }
 

@@ -40,18 +40,15 @@ pub(super) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<(
         }
     }
     let mut initials: Vec<Option<Expr>> = body.variables.iter().map(|variable| variable.initial.clone()).collect();
-    initials.iter_mut().flatten().try_for_each(|initial| names.alone(initial))?;
+    for (at, initial) in initials.iter_mut().enumerate() {
+        // A variable's initial value sees those that are declared before it.
+        Names { variables: &body.variables[..at], ..names }.alone(initial)?;
+    }
     body.variables.iter_mut().zip(initials).for_each(|(variable, initial)| variable.initial = initial);
     Ok(())
 }
 
-/// All names that a query's own tables and columns have.
-pub(super) fn columns_in(query: &mut Query, schema: &dyn Schema) -> Result<HashSet<String>> {
-    let mut columns = Columns { schema, names: HashSet::new() };
-    columns.of(query)?;
-    Ok(columns.names)
-}
-
+#[derive(Clone, Copy)]
 struct Names<'a> {
     routine: &'a str,
     variables: &'a [Variable],

@@ -5,7 +5,7 @@
 
 use crate::front::asker::{self, ASKER};
 use crate::front::parse::{parse_tokens, word_is};
-use crate::front::routine::body::{Body, FOUND, IntoTarget, Raise, Step, Variable};
+use crate::front::routine::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
 use crate::front::scan::{TextLimits, scan};
 use crate::front::statement::Statement;
 use crate::syntax::dialect::PicodataDialect;
@@ -426,6 +426,12 @@ impl Parse<'_> {
         let into = self.into()?;
         let statement = self.sql_of(start)?;
         match &statement {
+            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)
+                if into.is_some() && !has_returning(&statement) =>
+            {
+                let what = format!("INTO takes a row, and this {} has no RETURNING", statement.kind());
+                return Err(syntax(what, self.text, place));
+            }
             Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {}
             Statement::Call(_) if into.is_none() => {}
             other => {

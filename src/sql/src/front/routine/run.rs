@@ -4,11 +4,15 @@ use crate::cluster::Cluster;
 use crate::front::change::template;
 use crate::front::execute::{Answer, Execution, RowSet};
 use crate::front::params::substitute;
-use crate::front::program::{Part, Scope, compile};
+use crate::front::program::of_variables;
 use crate::front::queries::ResultColumn;
-use crate::front::routine::body::{Body, IntoTarget, Raise, Step};
-use crate::front::routine::{Given, Procedure, Script, arranged, kept, metadata, passed, procedure, wrong_width};
-use crate::front::statement::{Call, Statement};
+use crate::front::routine::body::{Body, IntoTarget, Raise, Step, has_returning, shown};
+use crate::front::routine::typed::with_types;
+use crate::front::routine::{
+    Given, Procedure, Script, arranged, kept, metadata, passed, procedure, tasks, wrong_width,
+};
+use crate::front::statement::{Call, Insert, InsertSource, Statement};
+use crate::front::submit::submission;
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
@@ -37,19 +41,33 @@ impl Execution<'_> {
             return self.lua(&routine, arguments, schema.definitions()).await;
         }
         let procedure = self.executor.procedure(&routine, &*schema)?;
-        match &procedure.script {
-            Some(script) => self.script(&routine, script, arguments, schema.definitions()).await,
-            None => self.body(&routine, &procedure, arguments).await,
-        }
+        self.run_procedure(&procedure, arguments, schema.definitions()).await
     }
 
     /// DO
     pub(in crate::front) async fn block(&self, block: &Arc<Routine>) -> Result<Answer> {
         let schema = self.cluster.schema();
         let procedure = Procedure::compile(Arc::clone(block), &*schema)?;
-        match &procedure.script {
-            Some(script) => self.script(block, script, Vec::new(), schema.definitions()).await,
-            None => self.body(block, &procedure, Vec::new()).await,
+        self.run_procedure(&procedure, Vec::new(), schema.definitions()).await
+    }
+
+    /// `BEGIN ... END` as a block. Its rows have to be on one replicaset, also when it is a single INSERT.
+    pub(in crate::front) async fn atomic_block(&self, block: &Arc<Routine>) -> Result<Answer> {
+        let schema = self.cluster.schema();
+        let procedure = Procedure { is_single: false, ..Procedure::compile(Arc::clone(block), &*schema)? };
+        self.run_procedure(&procedure, Vec::new(), schema.definitions()).await
+    }
+
+    async fn run_procedure(&self, procedure: &Procedure, arguments: Vec<Value>, definitions: u64) -> Result<Answer> {
+        let routine = &procedure.routine;
+        let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
+        let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
+        match (self.script(routine, script, arguments, definitions).await, again) {
+            // The rows lie on several replicasets, and none was written. A single statement does not need a script.
+            (Err(error), Some(arguments)) if error.code == Code::InvalidStatement => {
+                self.body(routine, procedure, arguments).await
+            }
+            (result, _) => result,
         }
     }
 
@@ -96,6 +114,9 @@ impl Execution<'_> {
             count: 0,
         };
         run.begin(&procedure.body).await?;
+        if let Some(statements) = &procedure.transaction {
+            return run.transaction(statements).await.map(Answer::Count);
+        }
         run.steps(&procedure.body.steps).await?;
         Ok(match &routine.returns {
             Returns::Rows(columns) => Answer::Rows(RowSet {
@@ -205,16 +226,33 @@ impl Run<'_> {
         }
     }
 
+    fn typed(&self, statement: &Statement) -> Result<Statement> {
+        with_types(statement, &self.types, &self.values)
+    }
+
+    /// Runs statements and submissions of tasks as one transaction; returns how many rows changed.
+    fn transaction<'s>(&'s self, statements: &'s [Statement]) -> BoxFuture<'s, Result<u64>> {
+        Box::pin(async move {
+            let schema = self.cluster.schema();
+            // The others take the values of variables as the types of their columns.
+            let typed = |statement: &Statement| match submission(statement, &*schema) {
+                Some(_) => self.typed(statement),
+                None => Ok(statement.clone()),
+            };
+            let transaction = Statement::Transaction(statements.iter().map(typed).collect::<Result<_>>()?);
+            Ok(self.inner().statement(&transaction).await?.changed())
+        })
+    }
+
     /// What expressions of tables can say is computed here, all others by the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            let scope = Scope { table: "", columns: &[], variables: &self.types, part: Part::Procedure };
-            if let Ok((program, _)) = compile(expr, scope) {
+            if let Some(program) = of_variables(expr, &self.types) {
                 return program.evaluate(self);
             }
             // As a statement, so that its rights are judged.
-            let (inner, query) = (self.inner(), Statement::Query(selecting(expr.clone())?));
-            match inner.statement(&query).await? {
+            let query = self.typed(&Statement::Query(selecting(expr.clone())?))?;
+            match self.inner().statement(&query).await? {
                 Answer::Rows(set) if set.count == 1 => only(first_row(&set)?),
                 _ => only(Vec::new()),
             }
@@ -239,7 +277,7 @@ impl Run<'_> {
                     Step::If { branches, otherwise } => {
                         let mut chosen = otherwise;
                         for (condition, steps) in branches {
-                            if self.value(condition).await? == Value::Boolean(true) {
+                            if holds(self.value(condition).await?)? {
                                 chosen = steps;
                                 break;
                             }
@@ -251,10 +289,11 @@ impl Run<'_> {
                     Step::Raise(raise) => return Err(self.raised(raise).await?),
                     Step::Return => return Ok(false),
                     Step::ReturnQuery(query) => {
-                        let answer = self.inner().statement(&Statement::Query(query.clone())).await?;
+                        let query = self.typed(&Statement::Query(query.clone()))?;
+                        let answer = self.inner().statement(&query).await?;
                         let is_found = matches!(&answer, Answer::Rows(set) if set.count > 0);
                         self.values[self.routine.parameters.len()] = Value::Boolean(is_found);
-                        self.answer(answer)?;
+                        self.answer(&answer)?;
                     }
                 }
             }
@@ -270,15 +309,26 @@ impl Run<'_> {
         let error = Error::new(Code::Procedure, Raise::message(&raise.texts, &values));
         Ok(match &raise.hint {
             Some(hint) => match self.value(hint).await? {
-                Value::Text(hint) => error.with_hint(hint),
-                _ => error,
+                Value::Null => error,
+                hint => error.with_hint(shown(&hint)),
             },
             None => error,
         })
     }
 
     async fn statement(&mut self, statement: &Statement, into: Option<&IntoTarget>) -> Result<()> {
-        let answer = self.inner().statement(statement).await?;
+        // A body in LANGUAGE sql that has RETURNING is that statement alone, and its rows are the answer.
+        let is_answer = self.routine.language == Language::Sql && into.is_none() && has_returning(statement);
+        let check = |set: &RowSet| match into {
+            Some(into) => self.row_for(into, set).map(|_| ()),
+            None if is_answer => self.declared_rows(set, &mut Vec::new()),
+            None => Ok(()),
+        };
+        if let Some(insert) = submission(statement, &*self.cluster.schema()) {
+            self.check_task_ids(insert, into, is_answer)?;
+        }
+        let typed = self.typed(statement)?;
+        let answer = self.inner().checked_statement(&typed, &check).await?;
         let found = match &answer {
             Answer::Rows(set) => set.count as u64,
             other => other.changed(),
@@ -289,8 +339,21 @@ impl Run<'_> {
         if !matches!(statement, Statement::Call(_)) {
             self.values[self.routine.parameters.len()] = Value::Boolean(found > 0);
         }
-        let Some(IntoTarget { variables, is_strict }) = into else { return Ok(()) };
-        let Answer::Rows(set) = &answer else { return Err(Error::internal("INTO of a statement without rows")) };
+        match (into, &answer) {
+            (Some(into), Answer::Rows(set)) => {
+                let row = self.row_for(into, set)?;
+                into.variables.iter().zip(row).for_each(|(variable, value)| self.values[*variable] = value);
+                Ok(())
+            }
+            (Some(_), _) => Err(Error::internal("INTO of a statement without rows")),
+            (None, _) if is_answer => self.answer(&answer),
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// The values that INTO takes of these rows, as its variables keep them.
+    fn row_for(&self, into: &IntoTarget, set: &RowSet) -> Result<Vec<Value>> {
+        let IntoTarget { variables, is_strict } = into;
         if *is_strict && set.count != 1 {
             let message = format!("INTO STRICT takes one row, and there are {}", set.count);
             return Err(Error::new(Code::Procedure, message));
@@ -299,24 +362,57 @@ impl Run<'_> {
             return Err(wrong_width(set.columns.len(), variables.len()));
         }
         let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { first_row(set)? };
-        variables.iter().zip(row).try_for_each(|(variable, value)| self.assign(*variable, value))
+        variables.iter().zip(row).map(|(variable, value)| kept(value, self.types[*variable])).collect()
     }
 
-    /// Adds rows to the answer, with the types that the routine declares.
-    fn answer(&mut self, answer: Answer) -> Result<()> {
-        let (Answer::Rows(set), Returns::Rows(columns)) = (answer, &self.routine.returns) else { return Ok(()) };
+    /// The ids of tasks are known only when these are stored, so taking them must not be able to fail.
+    fn check_task_ids(&self, insert: &Insert, into: Option<&IntoTarget>, is_answer: bool) -> Result<()> {
+        let is_one_row = matches!(&insert.source, InsertSource::Values(rows) if rows.len() == 1);
+        let types: Vec<ColumnType> = match (into, &self.routine.returns) {
+            (Some(into), _) if into.is_strict && !is_one_row => {
+                return Err(tasks::unsupported("INTO STRICT with anything but one row of VALUES"));
+            }
+            (Some(into), _) => into.variables.iter().map(|variable| self.types[*variable]).collect(),
+            (None, Returns::Rows(columns)) if is_answer => columns.iter().map(|(_, ty)| *ty).collect(),
+            (None, _) => return Ok(()),
+        };
+        match types[..] {
+            [ColumnType::Text] => Ok(()),
+            _ => Err(Error::new(Code::WrongType, "RETURNING id of a task gives one value of type text")),
+        }
+    }
+
+    /// Adds rows to the answer.
+    fn answer(&mut self, answer: &Answer) -> Result<()> {
+        let (Answer::Rows(set), Returns::Rows(_)) = (answer, &self.routine.returns) else { return Ok(()) };
+        let mut rows = std::mem::take(&mut self.rows);
+        self.declared_rows(set, &mut rows)?;
+        (self.rows, self.count) = (rows, self.count + set.count);
+        Ok(())
+    }
+
+    /// Appends rows with the types that the routine declares.
+    fn declared_rows(&self, set: &RowSet, out: &mut Vec<u8>) -> Result<()> {
+        let Returns::Rows(columns) = &self.routine.returns else { return Ok(()) };
         if set.columns.len() != columns.len() {
             return Err(wrong_width(set.columns.len(), columns.len()));
         }
         let mut reader = Reader::new(&set.rows);
         for _ in 0..set.count {
-            let width = reader.array_len()?;
-            msgpack::write_array_len(&mut self.rows, width);
+            msgpack::write_array_len(out, reader.array_len()?);
             for (_, ty) in columns {
-                text::assigned(reader.value()?, *ty)?.write_shown(&mut self.rows);
+                text::assigned(reader.value()?, *ty)?.write_result(out);
             }
         }
-        self.count += set.count;
         Ok(())
     }
+}
+
+/// Whether the condition of an IF holds. As in PL/pgSQL, a value that is no boolean is read as the text of one.
+fn holds(condition: Value) -> Result<bool> {
+    let truth = match condition {
+        Value::Null | Value::Boolean(_) => condition,
+        other => text::read(&shown(&other), ColumnType::Boolean).map_err(|error| error.about("the condition of IF"))?,
+    };
+    Ok(truth == Value::Boolean(true))
 }

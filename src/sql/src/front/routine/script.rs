@@ -4,7 +4,7 @@
 //! procedures that it calls are part of it.
 
 use crate::front::change::coerced;
-use crate::front::routine::body::Raise;
+use crate::front::routine::body::{Raise, shown};
 use crate::front::routine::{kept, unpadded};
 use crud::wire::{self, Verb};
 use crud::{Layout, RowWriter, update};
@@ -38,6 +38,8 @@ pub struct Script {
     pub(super) steps: Vec<Step>,
     /// The columns of its answer, as MessagePack of metadata; without, it answers how many rows it changed.
     pub(super) returns: Option<Vec<u8>>,
+    /// Why it is refused as a new procedure. One that is stored runs, and fails only where it reaches the mistake.
+    pub(super) refusal: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -125,7 +127,8 @@ pub struct Given {
 impl Given {
     /// Writes five values.
     pub fn write(&self, out: &mut Vec<u8>) {
-        Value::Array(self.arguments.clone()).write_stored(out);
+        msgpack::write_array_len(out, self.arguments.len());
+        self.arguments.iter().for_each(|argument| argument.write_stored(out));
         msgpack::write_str(out, &self.user);
         msgpack::write_int(out, self.now_us);
         msgpack::write_bin(out, &self.uuids);
@@ -139,7 +142,8 @@ impl Given {
     pub fn read(reader: &mut Reader<'_>, script: &Script) -> Result<Given> {
         let count = reader.array_len()?;
         let types = script.variables.iter().take(count);
-        let arguments = types.map(|ty| Value::read_stored(reader, *ty)).collect::<Result<_>>()?;
+        // Older builds send dates and times as texts.
+        let arguments = types.map(|ty| kept(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
         let (user, now_us, uuids) = (reader.str()?.to_owned(), reader.int()?, reader.bin()?.to_vec());
         let numbers = (0..reader.array_len()?).map(|_| reader.int()).collect::<Result<_>>()?;
         Ok(Given { arguments, user, now_us, uuids, numbers })
@@ -150,6 +154,13 @@ impl Script {
     /// How many UUIDs it has to be given.
     pub fn uuids(&self) -> usize {
         self.uuids
+    }
+
+    /// Whether one of its statements is an INSERT of several rows.
+    pub(super) fn inserts_several_rows(&self) -> bool {
+        let is_such =
+            |step: &Step| matches!(step, Step::Statement { action: Action::Insert { rows, .. }, .. } if rows.len() > 1);
+        self.steps.iter().any(is_such)
     }
 
     /// The highest durability that a table of it asks for.
@@ -308,8 +319,8 @@ impl Run<'_> {
                     let values: Vec<Value> = arguments.iter().map(|a| self.value(a, None)).collect::<Result<_>>()?;
                     let error = Error::new(Code::Procedure, Raise::message(texts, &values));
                     return Err(match hint.as_ref().map(|hint| self.value(hint, None)).transpose()? {
-                        Some(Value::Text(hint)) => error.with_hint(hint),
-                        _ => error,
+                        None | Some(Value::Null) => error,
+                        Some(hint) => error.with_hint(shown(&hint)),
                     });
                 }
                 Step::Statement { found, action } => {
@@ -341,16 +352,16 @@ impl Run<'_> {
 
     /// Appends the key of a row; returns its bucket, or None when no row can have the key.
     fn key(&self, row: &Keyed, out: &mut Vec<u8>) -> Result<Option<BucketId>> {
-        let mut shown = Vec::with_capacity(32);
-        msgpack::write_array_len(&mut shown, row.key.len());
+        let mut parts = Vec::with_capacity(32);
+        msgpack::write_array_len(&mut parts, row.key.len());
         for part in &row.key {
             match self.value(part, None)? {
                 // Nothing is equal to NULL.
                 Value::Null => return Ok(None),
-                value => value.write_shown(&mut shown),
+                value => value.write_shown(&mut parts),
             }
         }
-        RowWriter::new(&row.target.layout, row.target.buckets).key(&mut Reader::new(&shown), out)
+        RowWriter::new(&row.target.layout, row.target.buckets).key(&mut Reader::new(&parts), out)
     }
 
     /// Sends an operation; returns its answer's first element.
@@ -402,7 +413,7 @@ impl Run<'_> {
             (Taken::Returned(types), Some(values)) => {
                 msgpack::write_array_len(&mut self.rows, types.len());
                 for (ty, value) in types.iter().zip(values) {
-                    text::assigned(value, *ty)?.write_shown(&mut self.rows);
+                    text::assigned(value, *ty)?.write_result(&mut self.rows);
                 }
                 self.count += 1;
             }

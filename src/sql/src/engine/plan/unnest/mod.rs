@@ -37,8 +37,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 pub use easy::has_subquery;
-pub use free::{free, subquery_of};
-use free::{lateral_of, with_subquery};
+pub use free::{free, lateral_of, subquery_of, with_subquery};
 use generics::Tree;
 use model::{Code, Error};
 use push::{Domain, Pushed};
@@ -47,7 +46,7 @@ use std::sync::Arc;
 
 /// Takes the subqueries of a plan apart.
 ///
-/// Errors: `Unsupported` for what cannot be: correlated subqueries within WITH RECURSIVE or UNNEST.
+/// Errors: `Unsupported` for what cannot be: correlated subqueries within WITH RECURSIVE.
 pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());

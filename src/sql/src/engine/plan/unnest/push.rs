@@ -13,6 +13,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::coalesce;
+use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
@@ -145,6 +146,12 @@ impl Unnester {
             LogicalPlan::Join(join) => self.push_join(plan, join, domain),
             LogicalPlan::Union(union) => self.push_union(union, domain),
             LogicalPlan::Values(values) => self.push_values(values, domain),
+            // UNNEST as the first table of a FROM is planned as a LATERAL one.
+            LogicalPlan::Subquery(lateral) => self.push(&lateral.subquery, domain),
+            LogicalPlan::Unnest(unnest) => {
+                let (input, keys) = self.push(&unnest.input, domain)?;
+                Ok((unnest_with_options(input, unnest.exec_columns.clone(), unnest.options.clone())?, keys))
+            }
             other => Err(unsupported(other)),
         }
     }

@@ -1,0 +1,483 @@
+//! Values that are computed once for a row and read in several places: arguments of users' functions, and volatile
+//! operands of expressions that the optimiser writes out twice, such as BETWEEN and `coalesce`.
+//!
+//! Each such value becomes a column of a projection below the node that reads it. `resolve::calls` marks the arguments:
+//! `with_arguments(body, id, value, ...)` is `body`, in which `argument(NULL, id)` stands for `value`. The planner has
+//! moved aggregates, window functions and `unnest` in the values to the caller's nodes by then.
+//!
+//! A subquery that reads such a column is correlated, and `unnest` reads the outer rows of a correlated subquery twice.
+//! So these rows are materialized first (`once`), as are all volatile rows around a correlated subquery. A volatile subquery of a function is correlated with a random key of
+//! the row, which makes it run for each row.
+
+use crate::engine::errors::wrap;
+use crate::engine::functions::arithmetic::as_decimal;
+use crate::engine::functions::convert::{convert_to, parse_type};
+use crate::engine::functions::{Function, wrong_types};
+use crate::engine::plan::once;
+use crate::engine::plan::unnest::{free, has_subquery, lateral_of, subquery_of, with_subquery};
+use crate::engine::types::arrow_type;
+use crate::syntax::call::AS_NUMERIC;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, JoinType, ScalarValue, Spans, TableReference};
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::source_as_provider;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::functions::string::uuid;
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
+    ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, Subquery, cast,
+};
+use generics::{Plan, Tree};
+use model::{Code, ColumnType, Error};
+use std::sync::{Arc, LazyLock};
+
+pub const WITH_ARGUMENTS: &str = "with_arguments";
+pub const ARGUMENT: &str = "argument";
+
+/// What the names of the added columns begin with.
+const COLUMN: &str = "__argument_";
+/// An argument of more parts than these is not copied to each place that reads it.
+const COPIED_PARTS_MAX: usize = 32;
+
+static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
+    let any = |types: &[DataType]| Ok(types.to_vec());
+    let first = |args: &ReturnFieldArgs<'_>| match args.arg_fields.first() {
+        Some(field) => Ok(field.as_ref().clone().with_nullable(true)),
+        None => wrong_types(ARGUMENT),
+    };
+    vec![
+        Function::new(WITH_ARGUMENTS, any, first, not_constant).udf(),
+        Function::new(ARGUMENT, any, first, not_constant).udf(),
+        Function::new(AS_NUMERIC, any, numeric_field, not_constant).udf(),
+    ]
+});
+
+pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    FUNCTIONS.clone()
+}
+
+/// None of the functions is left in a plan that runs. They are reached only where the planner evaluates a constant.
+fn not_constant(_: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    Err(unsupported("generate_series in FROM takes constants, and this argument of a function differs by row"))
+}
+
+fn unsupported(message: &str) -> DataFusionError {
+    wrap(Error::new(Code::Unsupported, message).with_hint("compute the value in a WITH query, and use its column"))
+}
+
+fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {
+    name.and_then(|name| parse_type(name.try_as_str()??)).map_or_else(|| wrong_types(AS_NUMERIC), Ok)
+}
+
+/// The decimal type that holds all values of an exact number's type.
+fn exact(ty: &DataType) -> Option<DataType> {
+    as_decimal(ty).filter(|_| !ty.is_null())
+}
+
+fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    let otherwise = type_named(args.scalar_arguments.get(1).copied().flatten())?;
+    let ty = args.arg_fields.first().and_then(|field| exact(field.data_type()));
+    Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
+}
+
+/// What `as_numeric(value, 'type')` is for the type that the value has.
+pub fn numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
+    let from = value.get_type(schema)?;
+    Ok(match exact(&from) {
+        Some(ty) if ty == from => value.clone(),
+        Some(ty) => cast(value.clone(), ty),
+        None => convert_to(value.clone(), type_named(otherwise.as_literal())?),
+    })
+}
+
+/// The plan with columns for the values that are computed once.
+///
+/// Errors: `Unsupported` where a subquery reads such a value of rows that can not be materialized.
+pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
+        return Ok(plan);
+    }
+    let mut binder = Binder { names: 0 };
+    let plan = plan.transform_up_deep(&mut |node| binder.node(node).map(Transformed::yes))?.data;
+    let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
+    plan.apply_deep(&mut |node| check_materialized(node).map(|()| TreeNodeRecursion::Continue))?;
+    Ok(plan)
+}
+
+/// Whether a column holds an argument of a function. An aggregate of it alone belongs to the function's query.
+pub fn is_argument(column: &Column) -> bool {
+    column.relation.is_none() && column.name.starts_with(COLUMN)
+}
+
+/// Whether a part of an expression of a plan, or of its subqueries, is of a kind.
+fn any_expr(plan: &LogicalPlan, is: &dyn Fn(&Expr) -> bool) -> DfResult<bool> {
+    let mut found = false;
+    plan.apply_deep(&mut |node| {
+        node.apply_exprs(&mut |expr| {
+            found = found || contains(expr, is);
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(found)
+}
+
+fn contains(expr: &Expr, is: &dyn Fn(&Expr) -> bool) -> bool {
+    expr.exists(&mut |part| Ok(is(part))).unwrap_or(true)
+}
+
+fn arguments_of<'e>(expr: &'e Expr, function: &str) -> Option<&'e [Expr]> {
+    match expr {
+        Expr::ScalarFunction(call) if call.func.name() == function => Some(&call.args),
+        _ => None,
+    }
+}
+
+/// Whether the expression reads a value several times that has to be computed once.
+fn is_shared(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) => match call.func.name() {
+            WITH_ARGUMENTS => true,
+            "coalesce" | "nvl" | "nvl2" | "nullif" => call.args.iter().rev().skip(1).any(Expr::is_volatile),
+            // A boolean becomes a CASE there.
+            "concat" | "concat_ws" => call.args.iter().any(|arg| is_condition(arg) && arg.is_volatile()),
+            _ => false,
+        },
+        Expr::Between(between) => between.expr.is_volatile(),
+        Expr::InList(list) => list.expr.is_volatile(),
+        Expr::InSubquery(within) => within.expr.is_volatile(),
+        Expr::SetComparison(comparison) => comparison.expr.is_volatile(),
+        Expr::Case(case) => case.expr.as_deref().is_some_and(Expr::is_volatile),
+        Expr::BinaryExpr(BinaryExpr { op: Operator::IsNotDistinctFrom, .. }) => expr.is_volatile(),
+        _ => false,
+    }
+}
+
+fn is_condition(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op, .. }) if op.supports_propagation() || op.is_logic_operator())
+}
+
+fn has_shared(expr: &Expr) -> bool {
+    contains(expr, &is_shared)
+}
+
+fn has_volatile_subquery(expr: &Expr) -> bool {
+    let is_volatile = |subquery: &Subquery| any_expr(&subquery.subquery, &Expr::is_volatile_node).unwrap_or(true);
+    contains(expr, &|part| subquery_of(part).is_some_and(is_volatile))
+}
+
+fn has_correlated_subquery(expr: &Expr) -> bool {
+    let is_correlated = |subquery: &Subquery| !free(&subquery.subquery).is_ok_and(|outer| outer.is_empty());
+    contains(expr, &|part| subquery_of(part).is_some_and(is_correlated))
+}
+
+fn parts(expr: &Expr) -> DfResult<usize> {
+    let mut count = 0;
+    expr.apply(&mut |_| {
+        count += 1;
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(count)
+}
+
+/// Without the internal column of grouping sets, which is gone once `grouping` is resolved.
+fn columns(plan: &LogicalPlan) -> Vec<Column> {
+    plan.schema().columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).collect()
+}
+
+/// Changes the expressions of a node, which keep their names.
+fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Expr>) -> DfResult<LogicalPlan> {
+    let (names, is_sort) = (NamePreserver::new(&node), matches!(node, LogicalPlan::Sort(_)));
+    let mut named = |expr: Expr| {
+        let name = names.save(&expr);
+        change(expr).map(|expr| Transformed::yes(if is_sort { expr } else { name.restore(expr) }))
+    };
+    let changed = node.map_exprs(&mut |expr| match expr {
+        // Its members have names, and it has none.
+        Expr::GroupingSet(_) => expr.map_children(&mut named),
+        expr => named(expr),
+    })?;
+    Ok(changed.data)
+}
+
+/// Replaces the parts of an expression for which `other` returns one.
+fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
+    let changed = expr.transform_up(&mut |part| Ok(other(&part).map_or(Transformed::no(part), Transformed::yes)))?;
+    Ok(changed.data)
+}
+
+/// The same in the subqueries of an expression, at any depth.
+fn replaced_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
+    let changed = expr.transform_up(&mut |part| {
+        let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
+        let plan = subquery.subquery.as_ref().clone().transform_up(&mut |node| {
+            let node = map_named(node, &mut |expr| replaced(replaced_in_subqueries(expr, other)?, other))?;
+            node.recompute_schema().map(Transformed::yes)
+        })?;
+        Ok(Transformed::yes(with_subquery(part, plan.data)))
+    })?;
+    Ok(changed.data)
+}
+
+struct Binder {
+    /// Names that were given away.
+    names: usize,
+}
+
+impl Binder {
+    fn name(&mut self, prefix: &str) -> String {
+        self.names += 1;
+        format!("{prefix}{}", self.names)
+    }
+
+    fn node(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
+        let node = directly_above_sort(node);
+        if !node.expressions().iter().any(has_shared) {
+            return Ok(node);
+        }
+        match node {
+            // Their expressions have no input to add a column to.
+            LogicalPlan::Values(_) | LogicalPlan::Limit(_) => {
+                map_named(node, &mut |expr| if has_shared(&expr) { self.as_subquery(expr) } else { Ok(expr) })
+            }
+            LogicalPlan::Filter(filter) => self.filter(filter.predicate, Arc::unwrap_or_clone(filter.input)),
+            LogicalPlan::Join(join @ Join { join_type: JoinType::Inner, .. }) => match join.filter.clone() {
+                Some(condition) => self.filter(condition, LogicalPlan::Join(Join { filter: None, ..join })),
+                None => self.with_columns(LogicalPlan::Join(join)),
+            },
+            node => self.with_columns(node),
+        }
+    }
+
+    fn as_subquery(&mut self, expr: Expr) -> DfResult<Expr> {
+        let plan = LogicalPlanBuilder::empty(true).project([expr.alias(self.name("__value_"))])?.build()?;
+        let plan = self.with_columns(plan)?;
+        let outer_ref_columns = plan.all_out_ref_exprs();
+        Ok(Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::new() }))
+    }
+
+    /// The other conditions go first: they may choose an index, and leave fewer rows to materialize.
+    fn filter(&mut self, predicate: Expr, input: LogicalPlan) -> DfResult<LogicalPlan> {
+        let (shared, others): (Vec<Expr>, Vec<Expr>) =
+            split_conjunction_owned(predicate).into_iter().partition(has_shared);
+        self.with_columns(filtered(filtered(input, others)?, shared)?)
+    }
+
+    /// The node above inputs that compute its shared values.
+    fn with_columns(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
+        let shown = columns(&node);
+        let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
+        let node = map_named(node, &mut |expr| self.expression(expr, &mut inputs))?;
+        let mut inputs = inputs.into_iter();
+        let node = node.map_children(&mut |old| Ok(Transformed::yes(inputs.next().unwrap_or(old))))?;
+        let node = node.data.recompute_schema()?;
+        // A node that passes its input on passes the new columns on too.
+        match columns(&node).len() == shown.len() {
+            true => Ok(node),
+            false => LogicalPlanBuilder::from(node).project(shown.into_iter().map(Expr::Column))?.build(),
+        }
+    }
+
+    /// Outer calls go first: the arguments of inner ones may read theirs.
+    fn expression(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+        if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS) {
+            return self.call(body.clone(), passed, inputs);
+        }
+        let is_shared = is_shared(&expr);
+        let expr = expr.map_children(&mut |child| self.expression(child, inputs).map(Transformed::yes))?.data;
+        if is_shared { self.without_volatile(expr, inputs) } else { Ok(expr) }
+    }
+
+    /// The expression with a column for each volatile function. These take no arguments and can not fail, so it does no
+    /// harm that they are computed for rows that a CASE leaves out.
+    fn without_volatile(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+        let changed = expr.transform_up(&mut |part| match part.is_volatile_node() {
+            true => Ok(Transformed::yes(Expr::Column(self.add_column(part, inputs)?.1))),
+            false => Ok(Transformed::no(part)),
+        })?;
+        Ok(changed.data)
+    }
+
+    /// The body of a call, reading its arguments. `passed` are pairs of an id and a value.
+    fn call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+        for pair in passed.chunks_exact(2) {
+            let is_meant = |part: &Expr| arguments_of(part, ARGUMENT).is_some_and(|args| args.get(1) == pair.first());
+            let value = self.expression(pair[1].clone(), inputs)?;
+            let mut value = self.without_volatile(value, inputs)?;
+            if has_subquery(&body) {
+                let (column, outer) = self.add_outer_column(value, inputs)?;
+                body = replaced_in_subqueries(body, &|part| is_meant(part).then(|| outer.clone()))?;
+                value = Expr::Column(column);
+            } else if has_subquery(&value) || parts(&value)? > COPIED_PARTS_MAX {
+                value = Expr::Column(self.add_column(value, inputs)?.1);
+            }
+            body = replaced(body, &|part| is_meant(part).then(|| value.clone()))?;
+        }
+        let body = self.expression(body, inputs)?;
+        if has_volatile_subquery(&body) { self.for_each_row(body, inputs) } else { Ok(body) }
+    }
+
+    /// A column with the value of a body whose subqueries are volatile.
+    fn for_each_row(&mut self, body: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+        let body = match inputs {
+            // Equal subqueries would share one value.
+            [input] if is_one_row(input) => {
+                let renamed = body.transform_up(&mut |part| {
+                    let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
+                    let plan = LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).alias(self.name("__call_"))?;
+                    Ok(Transformed::yes(with_subquery(part, plan.build()?)))
+                })?;
+                renamed.data
+            }
+            _ => {
+                let (_, key) = self.add_outer_column(uuid().call(Vec::new()), inputs)?;
+                replaced_in_subqueries(body, &|part| {
+                    let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
+                    part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
+                })?
+            }
+        };
+        Ok(Expr::Column(self.add_column(body, inputs)?.1))
+    }
+
+    /// Adds a column to the input that has all that the value reads. Returns the position of the input too.
+    fn add_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(usize, Column)> {
+        let mut read: Vec<Column> = value.column_refs().into_iter().cloned().collect();
+        value.apply(&mut |part| {
+            if let Some(subquery) = subquery_of(part) {
+                read.extend(free(&subquery.subquery)?.into_iter().map(|(_, column)| column));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        read.retain(|column| inputs.iter().any(|input| input.schema().has_column(column)));
+        let Some(at) = inputs.iter().position(|input| read.iter().all(|column| input.schema().has_column(column)))
+        else {
+            return Err(unsupported("a volatile call of a function in ON of an outer join reads both sides of it"));
+        };
+        let name = self.name(COLUMN);
+        let exprs = columns(&inputs[at]).into_iter().map(Expr::Column).chain([value.alias(&name)]);
+        inputs[at] = LogicalPlanBuilder::from(inputs[at].clone()).project(exprs)?.build()?;
+        Ok((at, Column::new_unqualified(name)))
+    }
+
+    /// Adds a column that subqueries read. Returns it, and their reference to it.
+    fn add_outer_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(Column, Expr)> {
+        let (at, column) = self.add_column(value, inputs)?;
+        inputs[at] = self.materialized(inputs[at].clone())?;
+        let (_, field) = Expr::Column(column.clone()).to_field(inputs[at].schema())?;
+        Ok((column.clone(), Expr::OuterReferenceColumn(field, column)))
+    }
+
+    /// Materializes the volatile rows that a node's correlated subqueries are computed for.
+    fn with_stable_inputs(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+        let is_lateral = matches!(&node, LogicalPlan::Join(join) if lateral_of(join).is_some());
+        if !is_lateral && !node.expressions().iter().any(has_correlated_subquery) {
+            return Ok(Transformed::no(node));
+        }
+        let node = match node {
+            // Its other conditions are computed below the subqueries.
+            LogicalPlan::Filter(filter) if filter.predicate.is_volatile() => {
+                let (correlated, others): (Vec<Expr>, Vec<Expr>) =
+                    split_conjunction_owned(filter.predicate).into_iter().partition(has_correlated_subquery);
+                filtered(filtered(Arc::unwrap_or_clone(filter.input), others)?, correlated)?
+            }
+            node => node,
+        };
+        let node = node.map_children(&mut |input| {
+            let is_possible = free(&input)?.is_empty() && !reads_work_table(&input)?;
+            let is_needed = has_volatile_rows(&input)?;
+            Ok(Transformed::yes(if is_possible && is_needed { self.materialized(input)? } else { input }))
+        })?;
+        node.map_data(LogicalPlan::recompute_schema)
+    }
+
+    /// The same rows under the same names, computed before the rest of the query.
+    fn materialized(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+        let table = TableReference::bare(self.name(once::ALWAYS));
+        let names = columns(&plan);
+        let stored = names.iter().enumerate().map(|(at, name)| Expr::Column(name.clone()).alias(format!("c{at}")));
+        let restored = names.iter().enumerate().map(|(at, name)| {
+            let stored = Column::new(Some(table.clone()), format!("c{at}"));
+            Expr::Column(stored).alias_qualified(name.relation.clone(), &name.name)
+        });
+        LogicalPlanBuilder::from(plan).project(stored)?.alias(table.clone())?.project(restored)?.build()
+    }
+}
+
+fn filtered(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
+    match conjunction(conditions) {
+        Some(predicate) => Filter::try_new(predicate, Arc::new(plan)).map(LogicalPlan::Filter),
+        None => Ok(plan),
+    }
+}
+
+fn is_materialized(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(once::ALWAYS))
+}
+
+/// Whether a plan may give other rows when it is read again.
+fn has_volatile_rows(plan: &LogicalPlan) -> DfResult<bool> {
+    let mut found = false;
+    plan.apply(&mut |node| {
+        found |= node.expressions().iter().any(|expr| expr.is_volatile() || has_volatile_subquery(expr));
+        Ok(if is_materialized(node) { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(found)
+}
+
+fn is_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => is_one_row(&projection.input),
+        LogicalPlan::SubqueryAlias(alias) => is_one_row(&alias.input),
+        other => matches!(other, LogicalPlan::EmptyRelation(_)),
+    }
+}
+
+/// Takes out a projection that only drops columns between a projection and a sort: `unnest` looks for the order of a
+/// LIMIT through one projection.
+fn directly_above_sort(mut node: LogicalPlan) -> LogicalPlan {
+    if let LogicalPlan::Projection(outer) = &mut node
+        && let LogicalPlan::Projection(inner) = &*outer.input
+        && matches!(&*inner.input, LogicalPlan::Sort(_))
+        && inner.expr.iter().all(|expr| matches!(expr, Expr::Column(_)))
+    {
+        outer.input = Arc::clone(&inner.input);
+    }
+    node
+}
+
+/// Rows that depend on an outer query, or on the step of a recursive one, can not be computed first. They are read
+/// twice then, which is right unless they are volatile.
+fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
+    if !is_materialized(node) {
+        return Ok(());
+    }
+    if reads_work_table(node)? {
+        let message = "in WITH RECURSIVE, a function with a subquery can not be volatile, nor take a volatile or \
+                       aggregated argument";
+        return Err(unsupported(message));
+    }
+    if !free(node)?.is_empty() && any_expr(node, &Expr::is_volatile_node)? {
+        let message = "in a correlated subquery, a function with a subquery can not be volatile, nor take a volatile \
+                       argument";
+        return Err(unsupported(message));
+    }
+    Ok(())
+}
+
+/// Whether the plan is part of the recursive term of a query around it.
+fn reads_work_table(plan: &LogicalPlan) -> DfResult<bool> {
+    let mut found = false;
+    plan.apply(&mut |node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            found |= source_as_provider(&scan.source).is_ok_and(|table| table.downcast_ref::<CteWorkTable>().is_some());
+        }
+        let is_whole = matches!(node, LogicalPlan::RecursiveQuery(_));
+        Ok(if is_whole { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(found)
+}

@@ -1,0 +1,205 @@
+//! Calls of users' functions: the arguments are resolved in the caller's scope, the function's query in an empty one,
+//! and only then are they put together. So neither can capture a name of the other.
+//!
+//! An argument that has one value wherever it stands takes the place of its parameter, so that it can choose an index or
+//! be a LIMIT. Any other stays in the caller's query, and `plan::calls` passes its value:
+//!
+//! | call                                | as planned                                                        |
+//! |-------------------------------------|-------------------------------------------------------------------|
+//! | `twice(t.a)`                        | `2 * t.a`                                                         |
+//! | `price(t.a)`                        | `(SELECT p.cost FROM p WHERE p.id = t.a)`                         |
+//! | `price(max(t.a))`, `twice(random())` | `with_arguments(... argument(NULL, '1.1') ..., '1.1', max(t.a))` |
+//! | `FROM f(random())`                  | the query, with a scalar subquery for the parameter: it runs once |
+
+use crate::engine::limits::depth;
+use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::resolve::Resolver;
+use crate::engine::resolve::from::{planned_name, renamed};
+use crate::engine::resolve::order::sorts_of;
+use crate::engine::resolve::outputs::Naming;
+use crate::engine::resolve::scope::{Level, Relation, Scope};
+use crate::engine::rewrite::text;
+use crate::syntax::call::{Contents, FunctionCall, builtin, expression_of, fill};
+use crate::syntax::fold;
+use crate::syntax::parts::{alias, derived, quoted, select};
+use generics::walk;
+use model::{Code, Error, Result};
+use sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, Query, SelectItem, TableAlias, TableFactor, Value};
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+impl Resolver<'_> {
+    /// The resolved expression of a call that stands for a value.
+    pub fn call(&mut self, call: FunctionCall) -> Result<Expr> {
+        let FunctionCall { name, body, mut arguments } = call;
+        self.exprs(&mut arguments)?;
+        let names = Names::of(&mut arguments)?;
+        let column = column_name(&name, &arguments);
+        let mut value = self.in_function(&name, &names, |resolver| resolver.value_of(body, &column))?;
+        let own = Contents::of(&value, self.is_aggregate);
+        if own.has_subquery {
+            self.mistaken.extend(names.qualifiers);
+        }
+        let mut passed = Vec::new();
+        for (at, argument) in arguments.iter_mut().enumerate() {
+            let contents = Contents::of(argument, self.is_aggregate);
+            // An aggregate makes the caller's query a grouped one, also when the function does not read it.
+            if contents.is_volatile || contents.returns_rows || contents.reads_other_rows {
+                let id = text(&format!("{}.{}", self.functions + 1, at + 1));
+                let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
+                passed.extend([id, std::mem::replace(argument, reference)]);
+            }
+        }
+        self.fill(&mut value, &arguments)?;
+        Ok(match passed.is_empty() && !(own.has_subquery && own.is_volatile) {
+            true => Expr::Nested(Box::new(value)),
+            false => builtin(WITH_ARGUMENTS, std::iter::once(value).chain(passed)),
+        })
+    }
+
+    /// Resolves a call in FROM, which becomes a derived table. None for anything else.
+    pub fn call_in_from(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Option<Scope>> {
+        let TableFactor::Function { name, args, alias: known_as, .. } = factor else { return Ok(None) };
+        let Some(FunctionCall { name, mut body, mut arguments }) = FunctionCall::take(name, args) else {
+            return Ok(None);
+        };
+        let known_as: Option<TableAlias> = known_as.take();
+        self.laterally(before, |resolver| resolver.exprs(&mut arguments))?;
+        self.check_by_row("the arguments of a function in FROM", &arguments)?;
+        let mut names = Names::of(&mut arguments)?;
+        for argument in &mut arguments {
+            self.compute_once(argument, &name)?;
+        }
+        let beside: Vec<&Relation> = before.iter().flat_map(|scope| &scope.relations).collect();
+        let is_lateral = beside.iter().any(|relation| names.qualifiers.contains(&relation.planned));
+        names.tables.extend(beside.iter().map(|relation| relation.planned.clone()));
+        let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Own))?;
+        self.mistaken.extend(names.qualifiers);
+        self.fill(&mut body, &arguments)?;
+        let shown = known_as.as_ref().map_or(name, |alias| fold(&alias.name).text);
+        let planned = self.planned(&shown, before);
+        let columns = renamed(known_as.as_ref(), outputs)?;
+        let sorts = sorts_of(&mut body);
+        *factor = derived(*body, alias(&planned), is_lateral);
+        Ok(Some(Scope::of(Relation::new(Some(shown), planned, columns).ordered(&sorts))))
+    }
+
+    /// Makes a volatile argument of a function in FROM a scalar subquery, all of whose copies share one value.
+    fn compute_once(&mut self, argument: &mut Expr, function: &str) -> Result<()> {
+        let contents = Contents::of(argument, self.is_aggregate);
+        if !contents.is_volatile && !contents.returns_rows {
+            return Ok(());
+        }
+        let names = Names::of(argument)?;
+        if !names.qualifiers.is_subset(&names.tables) {
+            let message = format!("an argument of function \"{function}\" in FROM is volatile and reads a column");
+            let error = Error::new(Code::Unsupported, message);
+            return Err(error.with_hint("compute the argument in a WITH query, and pass its column"));
+        }
+        self.once += 1;
+        let item =
+            SelectItem::ExprWithAlias { expr: argument.clone(), alias: quoted(&format!("__once_{}", self.once)) };
+        *argument = Expr::Subquery(Box::new(select(vec![item], Vec::new(), None)));
+        Ok(())
+    }
+
+    /// Resolves a part of a function's query. It sees nothing of the caller, and its tables get other names than the
+    /// caller's and the arguments' have.
+    fn in_function<T>(&mut self, name: &str, names: &Names, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let (levels, known) = (std::mem::take(&mut self.levels), self.hidden.len());
+        self.hidden.extend(levels.iter().flat_map(Level::relations).map(|relation| relation.planned.clone()));
+        self.hidden.extend(names.tables.iter().cloned());
+        self.functions += 1;
+        let resolved = resolve(self);
+        self.functions -= 1;
+        self.hidden.truncate(known);
+        self.levels = levels;
+        resolved.map_err(|error| error.about(format_args!("function \"{name}\"")))
+    }
+
+    /// A function's query as a resolved expression. It stays a query unless it is one expression with one value.
+    fn value_of(&mut self, mut body: Box<Query>, column: &str) -> Result<Expr> {
+        let has_one_value = |expr: &&Expr| {
+            let contents = Contents::of(expr, self.is_aggregate);
+            !contents.returns_rows && !contents.reads_other_rows
+        };
+        if let Some(mut value) = expression_of(&body).filter(has_one_value).cloned() {
+            self.exprs(&mut value)?;
+            return Ok(value);
+        }
+        self.subquery(&mut body, Naming::Given(column))?;
+        Ok(Expr::Subquery(body))
+    }
+
+    /// Puts resolved arguments in place of the parameters.
+    ///
+    /// Errors: `LimitExceeded`.
+    fn fill(&mut self, body: &mut impl walk::Tree, arguments: &[Expr]) -> Result<()> {
+        fill(body, &mut |at| {
+            let argument = arguments.get(at).ok_or_else(|| Error::internal("a parameter has no argument"))?;
+            self.copies.take(argument, 1).map_err(|_| {
+                Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
+            })?;
+            Ok(argument.clone())
+        })?;
+        depth::check(body)
+    }
+}
+
+/// The planned names in resolved arguments.
+#[derive(Default)]
+struct Names {
+    /// Of the tables and WITH queries in their subqueries.
+    tables: BTreeSet<String>,
+    /// Of the tables whose columns they read.
+    qualifiers: BTreeSet<String>,
+}
+
+impl Names {
+    fn of(arguments: &mut impl walk::Tree) -> Result<Self> {
+        let mut names = Self::default();
+        walk::change(arguments, &mut names)?;
+        Ok(names)
+    }
+}
+
+impl walk::Change for Names {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        let defined = query.with.iter().flat_map(|with| &with.cte_tables);
+        self.tables.extend(defined.map(|cte| fold(&cte.alias.name).text));
+        Ok(())
+    }
+
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        self.tables.extend(planned_name(factor));
+        if let TableFactor::Table { name, .. } = factor {
+            self.tables.extend(name.0.last().and_then(|part| part.as_ident()).map(|name| fold(name).text));
+        }
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::CompoundIdentifier(parts) = expr {
+            self.qualifiers.extend(parts.first().map(|table| table.value.clone()));
+        }
+        Ok(())
+    }
+}
+
+/// The name of the column of a call's subquery. The planner tells subqueries apart by it, so only equal calls share it.
+fn column_name(function: &str, arguments: &[Expr]) -> String {
+    let mut hasher = DefaultHasher::new();
+    function.hash(&mut hasher);
+    arguments.iter().for_each(|argument| argument.to_string().hash(&mut hasher));
+    format!("__call_{:x}", hasher.finish())
+}
+
+/// NULL of an argument's type. The front casts every argument but a decimal, whose digits the plan finds out later.
+fn null_like(argument: &Expr) -> Expr {
+    let data_type = match argument {
+        Expr::Cast { data_type, .. } => data_type.clone(),
+        _ => DataType::Decimal(ExactNumberInfo::None),
+    };
+    let null = Box::new(Expr::Value(Value::Null.into()));
+    Expr::Cast { kind: CastKind::Cast, expr: null, data_type, array: false, format: None }
+}

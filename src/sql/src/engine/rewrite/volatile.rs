@@ -1,0 +1,85 @@
+//! Comparisons with ANY and ALL of a list, and of rows, are rewritten to several copies of their operands. Volatile
+//! functions in them are taken out first, as arguments that `plan::calls` computes once.
+
+use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::rewrite::{all_of, call, listed, null, text};
+use crate::syntax::call::Contents;
+use generics::walk;
+use model::Result;
+use sqlparser::ast::{CastKind, DataType, Expr, FunctionArguments, Query};
+
+/// Whether the rewrite of an expression copies an operand.
+fn copies_operand(expr: &Expr) -> bool {
+    let is_row = |mut expr: &Expr| {
+        while let Expr::Nested(inner) = expr {
+            expr = inner;
+        }
+        matches!(expr, Expr::Tuple(_))
+    };
+    match expr {
+        Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => listed(right).is_some() || is_row(left),
+        Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } => *any || all_of(pattern).is_some(),
+        Expr::InList { expr, .. } | Expr::InSubquery { expr, .. } => is_row(expr),
+        Expr::BinaryOp { left, right, .. } => is_row(left) || is_row(right),
+        _ => false,
+    }
+}
+
+/// Makes arguments of the volatile functions in such expressions of a query.
+pub fn computed_once(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<()> {
+    walk::change(query, &mut Operands { is_aggregate })
+}
+
+struct Operands<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
+}
+
+impl walk::Change for Operands<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        // The copies of an aggregate are one column.
+        if !copies_operand(expr) || Contents::of(expr, self.is_aggregate).reads_other_rows {
+            return Ok(());
+        }
+        let mut taken = Taken { depth: 0, passed: Vec::new() };
+        walk::change(expr, &mut taken)?;
+        if !taken.passed.is_empty() {
+            let body = std::mem::replace(expr, null());
+            *expr = call(WITH_ARGUMENTS, std::iter::once(body).chain(taken.passed).collect());
+        }
+        Ok(())
+    }
+}
+
+struct Taken {
+    /// Subqueries around the place, whose functions are computed for their own rows.
+    depth: usize,
+    /// Pairs of an id and a call.
+    passed: Vec<Expr>,
+}
+
+impl walk::Change for Taken {
+    fn enter_query(&mut self, _: &mut Query) -> Result<()> {
+        self.depth += 1;
+        Ok(())
+    }
+
+    fn leave_query(&mut self, _: &mut Query) -> Result<()> {
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Expr::Function(function) = &*expr else { return Ok(()) };
+        let takes_nothing = matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
+        if self.depth > 0 || !takes_nothing || !Contents::of(expr, &|_| false).is_volatile {
+            return Ok(());
+        }
+        let is_uuid = function.name.to_string().to_lowercase().contains("uuid");
+        let data_type = if is_uuid { DataType::Text } else { DataType::DoublePrecision };
+        let typed = Expr::Cast { kind: CastKind::Cast, expr: Box::new(null()), data_type, array: false, format: None };
+        let id = text(&self.passed.len().to_string());
+        let reference = call(ARGUMENT, vec![typed, id.clone()]);
+        self.passed.extend([id, std::mem::replace(expr, reference)]);
+        Ok(())
+    }
+}

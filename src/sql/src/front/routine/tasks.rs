@@ -1,0 +1,92 @@
+//! Procedures that submit tasks. A script can not, so such a body runs as `BEGIN; ...; COMMIT` does: its statements are
+//! bound to the values of the variables first, and the master then runs them and stores the tasks in one transaction.
+
+use crate::cluster::Schema;
+use crate::front::parse::Parsed;
+use crate::front::point::recognise;
+use crate::front::program::{of_variables, variable};
+use crate::front::routine::body::{Body, Step};
+use crate::front::routine::typed::walk_statement;
+use crate::front::statement::Statement;
+use crate::front::submit::submission;
+use generics::walk::{self, Change};
+use model::routine::{Returns, Routine};
+use model::{Code, ColumnType, Error, Result};
+use sqlparser::ast::{Expr, Query};
+
+/// The error of a body that submits a task and does more than a transaction can.
+pub(super) fn unsupported(what: &str) -> Error {
+    Error::new(Code::Unsupported, format!("a procedure that submits a task can not have {what}")).with_hint(
+        "it is a list of the statements that BEGIN ... COMMIT takes; leave decisions to the task's handler, or to the \
+         caller",
+    )
+}
+
+/// The statements of a body that submits a task; None for other bodies.
+///
+/// Errors: `Unsupported`, naming what keeps them from being one transaction.
+pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<Vec<Statement>>> {
+    let submits =
+        |step: &Step| matches!(step, Step::Statement { statement, .. } if submission(statement, schema).is_some());
+    if !body.steps.iter().any(submits) {
+        return Ok(None);
+    }
+    if routine.returns != Returns::Nothing {
+        return Err(unsupported("RETURNS TABLE beside other statements"));
+    }
+    let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
+    let mut initials = body.variables.iter().filter_map(|variable| variable.initial.as_ref());
+    if let Some(initial) = initials.find(|initial| of_variables(initial, &types).is_none()) {
+        return Err(unsupported(&format!("\"{initial}\" as the value of a variable")));
+    }
+    let statement = |step: &Step| match step {
+        Step::Statement { statement, into: None } => {
+            check(statement, routine.parameters.len(), types.len(), schema)?;
+            Ok(statement.as_ref().clone())
+        }
+        Step::Statement { .. } => Err(unsupported("INTO")),
+        Step::Assign { .. } => Err(unsupported("an assignment")),
+        Step::If { .. } => Err(unsupported("IF")),
+        Step::Raise(_) => Err(unsupported("RAISE")),
+        Step::Return | Step::ReturnQuery(_) => Err(unsupported("RETURN")),
+    };
+    body.steps.iter().map(statement).collect::<Result<_>>().map(Some)
+}
+
+/// `found` is the position of the variable FOUND.
+fn check(statement: &Statement, found: usize, params_count: usize, schema: &dyn Schema) -> Result<()> {
+    let mut reads = Reads { found, is_found_read: false, has_query: false };
+    for value in walk_statement(&mut statement.clone(), &mut reads)? {
+        walk::change(value, &mut reads)?;
+    }
+    if reads.is_found_read {
+        return Err(unsupported("FOUND"));
+    }
+    if submission(statement, schema).is_some() {
+        return if reads.has_query { Err(unsupported("a query in the INSERT of the task")) } else { Ok(()) };
+    }
+    let parsed = Parsed { statement: statement.clone(), params_count, names_asker: false };
+    match recognise(&parsed, schema) {
+        Some(_) => Ok(()),
+        None => Err(unsupported(&format!("this {}, which BEGIN ... COMMIT does not take", statement.kind()))),
+    }
+}
+
+/// Finds what would be read before the statements in front of it have run.
+struct Reads {
+    found: usize,
+    is_found_read: bool,
+    has_query: bool,
+}
+
+impl Change for Reads {
+    fn enter_query(&mut self, _: &mut Query) -> Result<()> {
+        self.has_query = true;
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.is_found_read |= variable(expr) == Some(self.found);
+        Ok(())
+    }
+}

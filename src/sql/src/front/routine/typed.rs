@@ -1,0 +1,123 @@
+//! Variables in the statements that the engine runs. A variable becomes a literal there, and some literals do not say
+//! their type: NULL, JSON and UUIDs, and a small BIGINT in arithmetic. These get a CAST.
+//!
+//! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
+
+use crate::front::program::variable;
+use crate::front::routine::function::cast;
+use crate::front::statement::{InsertSource, OnConflict, Statement};
+use crate::syntax::literal;
+use generics::walk::{self, Change};
+use model::{ColumnType, Result, Value, text};
+use sqlparser::ast::{BinaryOperator, Expr};
+
+/// The statement with a CAST around each variable whose value would lose its type.
+pub(super) fn with_types(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
+    let (mut statement, mut casts) = (statement.clone(), Casts { types, values, places: Vec::new() });
+    // A variable that is assigned as it is takes the type of its target.
+    let assigned = walk_statement(&mut statement, &mut casts)?;
+    let mut computed = assigned.into_iter().filter(|value| variable(value).is_none());
+    computed.try_for_each(|value| walk::change(value, &mut casts))?;
+    Ok(statement)
+}
+
+/// Walks the expressions of a statement, but returns those that are assigned to a column or a parameter.
+pub(super) fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn Change) -> Result<Vec<&'s mut Expr>> {
+    let mut assigned: Vec<&mut Expr> = Vec::new();
+    match statement {
+        Statement::Query(query) => walk::change(query, changer)?,
+        Statement::Insert(insert) => {
+            match &mut insert.source {
+                InsertSource::Defaults => {}
+                InsertSource::Query(query) => walk::change(query, changer)?,
+                InsertSource::Values(rows) => assigned.extend(rows.iter_mut().flatten().flatten()),
+            }
+            if let OnConflict::Update { assignments, selection } = &mut insert.on_conflict {
+                assigned.extend(assignments.iter_mut().filter_map(|(_, value)| value.as_mut()));
+                walk::change(selection, changer)?;
+            }
+            walk::change(&mut insert.returning, changer)?;
+        }
+        Statement::Update(update) => {
+            assigned.extend(update.assignments.iter_mut().filter_map(|(_, value)| value.as_mut()));
+            walk::change(&mut update.with, changer)?;
+            walk::change(&mut update.from, changer)?;
+            walk::change(&mut update.selection, changer)?;
+            walk::change(&mut update.returning, changer)?;
+        }
+        Statement::Delete(delete) => {
+            walk::change(&mut delete.with, changer)?;
+            walk::change(&mut delete.using, changer)?;
+            walk::change(&mut delete.selection, changer)?;
+            walk::change(&mut delete.returning, changer)?;
+        }
+        Statement::Call(call) => assigned.extend(call.arguments.iter_mut().map(|(_, value)| value)),
+        _ => {}
+    }
+    Ok(assigned)
+}
+
+/// What an expression does with its operands.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Arithmetic,
+    Comparison,
+    /// A comparison with a literal that ends in a space, which a CHAR ignores.
+    PaddedComparison,
+    Other,
+}
+
+fn is_padded(expr: &Expr) -> bool {
+    matches!(literal::constant(expr), Some(Ok(Value::Text(text))) if text.ends_with(' '))
+}
+
+struct Casts<'a> {
+    types: &'a [ColumnType],
+    values: &'a [Value],
+    /// Of the expressions around the walk's position.
+    places: Vec<Place>,
+}
+
+impl Change for Casts<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        use BinaryOperator as B;
+        let place = match expr {
+            Expr::Nested(_) => self.places.last().copied().unwrap_or(Place::Other),
+            Expr::BinaryOp { left, op: B::Eq | B::NotEq, right } if is_padded(left) || is_padded(right) => {
+                Place::PaddedComparison
+            }
+            Expr::InList { list, .. } if list.iter().any(is_padded) => Place::PaddedComparison,
+            Expr::BinaryOp { op: B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq, .. }
+            | Expr::IsDistinctFrom(..)
+            | Expr::IsNotDistinctFrom(..)
+            | Expr::Between { .. }
+            | Expr::InList { .. } => Place::Comparison,
+            Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
+            | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
+            | Expr::UnaryOp { .. } => Place::Arithmetic,
+            _ => Place::Other,
+        };
+        self.places.push(place);
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.places.pop();
+        let Some((ty, value)) = variable(expr).and_then(|at| self.types.get(at).zip(self.values.get(at))) else {
+            return Ok(());
+        };
+        let place = self.places.last().copied();
+        let is_lost = match ty {
+            ColumnType::Char { .. } if place == Some(Place::PaddedComparison) => true,
+            // A text is compared with values of any type, as a quoted literal is. So is its NULL.
+            ty if text::is_text(*ty) => value.is_null() && place != Some(Place::Comparison),
+            ColumnType::Json | ColumnType::Uuid | ColumnType::Real => true,
+            ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Place::Arithmetic),
+            _ => value.is_null(),
+        };
+        if is_lost {
+            *expr = cast(expr.clone(), *ty)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! A call of a user's function in the syntax tree, between the front and the engine.
+//!
+//! The front attaches the function's query to each call: `[call]."name"((query), argument, ...)`, with `:1`, `:2`, ...
+//! for the parameters in the query. The query and the arguments stay apart until the engine has resolved the names of
+//! each in its own scope. The dialect has no names in brackets, so no SQL text can contain such a call.
+
+use crate::syntax::parts::quoted;
+use crate::syntax::{fold, plain_select};
+use generics::walk;
+use model::Result;
+use sqlparser::ast::{
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
+    ObjectNamePart, Query, SelectItem, TableAlias, TableFactor, Value,
+};
+
+/// `as_numeric(value, 'type')`: a number as a decimal with all its digits; any other value as a decimal of that type.
+pub const AS_NUMERIC: &str = "as_numeric";
+/// `trim_padding(text)`: a text without the spaces at its end.
+pub const TRIM_PADDING: &str = "trim_padding";
+
+/// Functions that return another value each time. `nextval` is a constant by the time that they matter.
+const VOLATILE: [&str; 4] = ["random", "rand", "gen_random_uuid", "uuid"];
+
+/// A function's query and the arguments of one call.
+pub struct FunctionCall {
+    pub name: String,
+    pub body: Box<Query>,
+    /// One for each parameter, converted to its type.
+    pub arguments: Vec<Expr>,
+}
+
+impl FunctionCall {
+    /// The name and the argument list that represent the call in a tree.
+    fn into_parts(self) -> (ObjectName, Vec<FunctionArg>) {
+        let name = ObjectName::from(vec![Ident::with_quote('[', "call"), quoted(&self.name)]);
+        (name, unnamed(std::iter::once(Expr::Subquery(self.body)).chain(self.arguments)))
+    }
+
+    pub fn into_expr(self) -> Expr {
+        let (name, args) = self.into_parts();
+        function(name, args)
+    }
+
+    pub fn into_table(self, alias: TableAlias) -> TableFactor {
+        let (name, args) = self.into_parts();
+        TableFactor::Function { lateral: false, name, args, with_ordinality: false, alias: Some(alias) }
+    }
+
+    /// Takes the call out of the name and the arguments that represent it. None, and nothing taken, for any other function.
+    pub fn take(name: &ObjectName, args: &mut Vec<FunctionArg>) -> Option<Self> {
+        let name = called(name)?;
+        let mut values = std::mem::take(args).into_iter().filter_map(|arg| match arg {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+            _ => None,
+        });
+        let Expr::Subquery(body) = values.next()? else { return None };
+        Some(Self { name, body, arguments: values.collect() })
+    }
+
+    /// Takes the call out of what `into_expr` made.
+    pub fn take_from(expr: &mut Expr) -> Option<Self> {
+        let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
+        Self::take(name, &mut list.args)
+    }
+}
+
+fn called(name: &ObjectName) -> Option<String> {
+    match &name.0[..] {
+        [ObjectNamePart::Identifier(mark), ObjectNamePart::Identifier(name)] if mark.quote_style == Some('[') => {
+            Some(name.value.clone())
+        }
+        _ => None,
+    }
+}
+
+/// The function's query, if the expression is a call.
+pub fn body_of(expr: &Expr) -> Option<&Query> {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
+    match list.args.first()? {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Subquery(body))) => called(name).map(|_| &**body),
+        _ => None,
+    }
+}
+
+/// A call of one of the engine's functions.
+pub fn builtin(name: &str, args: impl IntoIterator<Item = Expr>) -> Expr {
+    function(ObjectName::from(vec![Ident::new(name)]), unnamed(args))
+}
+
+fn unnamed(values: impl IntoIterator<Item = Expr>) -> Vec<FunctionArg> {
+    values.into_iter().map(|value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value))).collect()
+}
+
+fn function(name: ObjectName, args: Vec<FunctionArg>) -> Expr {
+    Expr::Function(Function {
+        name,
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
+/// The placeholder of a function's parameter, by its position from 0.
+pub fn parameter(at: usize) -> Value {
+    Value::Placeholder(format!(":{}", at + 1))
+}
+
+/// Replaces each parameter in a function's query with what `value_of` returns for its position. The calls in the
+/// query have to be replaced before: their queries have parameters of their own.
+///
+/// Errors: those of `value_of`.
+pub fn fill(body: &mut impl walk::Tree, value_of: &mut dyn FnMut(usize) -> Result<Expr>) -> Result<()> {
+    struct Filler<'a>(&'a mut dyn FnMut(usize) -> Result<Expr>);
+    impl walk::Change for Filler<'_> {
+        // The value is not walked: parameters in it are those of the calling function.
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::Value(value) = &*expr
+                && let Value::Placeholder(name) = &value.value
+                && let Some(at) = name.strip_prefix(':').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1))
+            {
+                *expr = (self.0)(at)?;
+            }
+            Ok(())
+        }
+    }
+    walk::change(body, &mut Filler(value_of))
+}
+
+/// The expression of a query that is `SELECT expression` and nothing else.
+pub fn expression_of(query: &Query) -> Option<&Expr> {
+    let select = plain_select(query).filter(|_| query.limit_clause.is_none())?;
+    if !select.from.is_empty() || select.selection.is_some() {
+        return None;
+    }
+    match &select.projection[..] {
+        [SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }] => Some(expr),
+        _ => None,
+    }
+}
+
+/// What an expression contains that keeps it from being copied or moved into a subquery.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Contents {
+    /// A volatile function, also in a subquery.
+    pub is_volatile: bool,
+    pub has_subquery: bool,
+    /// An aggregate or a window function over the rows of the query that the expression is part of.
+    pub reads_other_rows: bool,
+    /// A set-returning function outside of subqueries.
+    pub returns_rows: bool,
+}
+
+impl Contents {
+    pub fn of(expr: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Self {
+        let mut reader = ContentsReader { is_aggregate, depth: 0, found: Self::default() };
+        // The reader returns no error.
+        walk::read(expr, &mut reader).unwrap_or_default();
+        reader.found
+    }
+}
+
+struct ContentsReader<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
+    /// Subqueries around the place.
+    depth: usize,
+    found: Contents,
+}
+
+impl walk::Read for ContentsReader<'_> {
+    fn enter_query(&mut self, _: &Query) -> Result<()> {
+        self.depth += 1;
+        self.found.has_subquery = true;
+        Ok(())
+    }
+
+    fn leave_query(&mut self, _: &Query) -> Result<()> {
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        let Expr::Function(function) = expr else { return Ok(()) };
+        let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Ok(()) };
+        let name = fold(name).text;
+        self.found.is_volatile |= VOLATILE.contains(&name.as_str());
+        if self.depth == 0 {
+            self.found.reads_other_rows |= function.over.is_some() || (self.is_aggregate)(&name);
+            self.found.returns_rows |= matches!(name.as_str(), "unnest" | "generate_series" | "regexp_matches");
+        }
+        Ok(())
+    }
+}

@@ -9,7 +9,7 @@ from collections import Counter
 from decimal import Decimal
 
 import engines
-from twins import CRUD, PROBE, SQL, parameter
+from twins import CRUD, PROBE, SQL, addend, parameter
 
 # A search is many requests.
 FUNCTIONS = {
@@ -236,7 +236,9 @@ class Requests:
         parts = []
         for operator, at, argument in operations:
             name = self.twins.columns[at].name
-            if operator != "=" and (argument is None or isinstance(argument, (str, bool))):
+            if operator != "=" and isinstance(argument, str):
+                argument = addend(self.twins.columns[at], argument)
+            if operator != "=" and (argument is None or isinstance(argument, bool)):
                 raise engines.Refused("only numbers are added")
             if operator in BITS and not (isinstance(argument, int) and argument >= 0):
                 raise engines.Refused("a mask is a whole number that is not negative")

@@ -171,14 +171,21 @@ def _is_json(text):
     return True
 
 
+def addend(column, text):
+    """The number that a text stands for when it is added to a column: it keeps all its digits."""
+    read = int if column.is_whole() else Decimal if column.type.startswith("DECIMAL") else float
+    try:
+        return read(text)
+    except (ValueError, ArithmeticError):
+        raise engines.Refused("only numbers are added") from None
+
+
 def parameter(column, value):
     """The value as a parameter of the statement that means the same.
 
-    Raises `Refused` where `crud` takes less than SQL (docs/crud.md): a text is no number there and no boolean, bytes
-    and UUIDs are nothing else, and what is compared with a JSON column is JSON.
+    Raises `Refused` where `crud` takes less than SQL (docs/crud.md): bytes and UUIDs are nothing else, and what is
+    compared with a JSON column is JSON.
     """
-    if column.kind.is_number and isinstance(value, str):
-        raise engines.Refused("crud takes no text for this column")
     if column.type == "JSON" and isinstance(value, str) and not _is_json(value):
         raise engines.Refused("no JSON")
     if (

@@ -169,3 +169,12 @@ def test_every_pair_of_operators_groups_as_in_postgresql(instance, expected):
     for start in range(0, len(texts), EXPRESSIONS_IN_A_QUERY):
         wrong += differences(instance, texts[start : start + EXPRESSIONS_IN_A_QUERY], expected)
     assert not wrong, f"{len(wrong)} of {len(texts)}:\n" + "\n".join(wrong)
+
+
+def test_conditions_of_procedures_group_alike(instance):
+    instance.sql("CREATE TABLE kept (id INT PRIMARY KEY)")
+    instance.sql("INSERT INTO kept VALUES (1), (2)")
+    block = "DO $$ BEGIN IF true IS DISTINCT FROM true {} THEN DELETE FROM kept WHERE id = {}; END IF; END $$"
+    instance.sql(block.format("AND false", 1))
+    instance.sql(block.format("OR true", 2))
+    assert instance.sql("SELECT id FROM kept") == [[1]]

@@ -129,6 +129,12 @@ mod tests {
     }
 
     #[test]
+    fn a_question_mark_is_shown_as_it_was_written() {
+        let error = syntax("expected AND, found $1", "a ?", Some(Position { line: 1, column: 3 }));
+        assert!(error.message.starts_with("expected AND, found ? at"), "{error}");
+    }
+
+    #[test]
     fn look_alikes_are_named() {
         let hint = |text: &str, column| syntax("odd", text, Some(Position { line: 1, column })).hint;
         assert!(hint("CREATE\u{a0}TABLE t", 1).unwrap().contains("\\u{a0}"));

@@ -21,6 +21,8 @@ end
 
 -- A line for each replicaset whose buckets are not served.
 local function unserved(status)
+    if status.unserved ~= nil and #status.unserved > 0 then return status.unserved end
+    -- Older builds do not say it, and no build does before the first buckets are distributed.
     local states, lines, buckets = {}, {}, 0
     for _, instance in ipairs(status.instances) do states[instance.name] = instance.state end
     for _, r in ipairs(status.replicasets) do
@@ -32,6 +34,52 @@ local function unserved(status)
     end
     if buckets == 0 then table.insert(lines, 'No buckets are served: no replicaset owns any yet') end
     return lines
+end
+
+local function place(failure_domain)
+    local parts = {}
+    for name, value in pairs(failure_domain or {}) do table.insert(parts, name .. '=' .. value) end
+    table.sort(parts)
+    return table.concat(parts, ' ')
+end
+
+-- Without a leader no state changes, so one that says Online may be long past.
+local function state_of(instance, status)
+    local state = instance.state
+    for _, name in ipairs(status.silent or {}) do
+        if name == instance.name and state ~= 'Offline' then state = 'No answer' end
+    end
+    return state .. (instance.leaving and ', leaving' or '')
+end
+
+local function role_of(instance)
+    if instance.state == 'Expelled' then return '-' end
+    if instance.role ~= nil then return instance.role end
+    return instance.master and 'master' or 'replica'
+end
+
+local function print_instances(status)
+    local names = {'instance', 'state', 'role', 'voter', 'replicaset', 'tier', 'address', 'build'}
+    local rows, has_domains = {}, false
+    for _, i in ipairs(status.instances) do has_domains = has_domains or place(i.failure_domain) ~= '' end
+    if has_domains then table.insert(names, 'failure domain') end
+    for _, i in ipairs(status.instances) do
+        local build = i.build ~= nil and ('%s, format %d'):format(i.build, i.build_format) or '-'
+        local replicaset = i.state ~= 'Expelled' and i.replicaset or '-'
+        table.insert(rows, {i.name, state_of(i, status), role_of(i), i.voter and 'yes' or 'no', replicaset, i.tier,
+            i.address, build, has_domains and place(i.failure_domain) or nil})
+    end
+    output.rows(rows, names)
+end
+
+local function print_replicasets(status)
+    local is_full, rows = {}, {}
+    for _, i in ipairs(status.instances) do is_full[i.name] = i.memory_full end
+    for _, r in ipairs(status.replicasets) do
+        local memory = share(r.memory_used, r.memory) .. (r.master ~= nil and is_full[r.master] and ', full' or '')
+        table.insert(rows, {r.name, r.master, table.concat(r.in_sync or {}, ' '), memory, r.weight, r.buckets})
+    end
+    output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'weight', 'buckets'})
 end
 
 --- Whether `picodata status` exits with 0.
@@ -59,24 +107,16 @@ function report.print(status)
             local how = entries > 0 and ("does not follow the cluster's log, %s entries behind"):format(entries)
             output.line(('%s %s: %s'):format(i.name, how or 'is blocked', i.raft_error))
         end
+        if i.connection_error ~= nil then output.line(('%s: %s'):format(i.name, i.connection_error)) end
     end
     for _, line in ipairs(unserved(status)) do output.line(line) end
     for _, what in ipairs(status.differs or {}) do
         output.line('The schema differs on ' .. what)
     end
+    for _, warning in ipairs(status.warnings or {}) do output.line('Warning: ' .. warning) end
+    print_instances(status)
+    print_replicasets(status)
     local rows = {}
-    for _, i in ipairs(status.instances) do
-        local state = i.state .. (i.leaving and ', leaving' or '')
-        table.insert(rows, {i.name, state, i.master and 'master' or 'replica', i.replicaset, i.tier, i.address})
-    end
-    output.rows(rows, {'instance', 'state', 'role', 'replicaset', 'tier', 'address'})
-    rows = {}
-    for _, r in ipairs(status.replicasets) do
-        local in_sync = table.concat(r.in_sync or {}, ' ')
-        table.insert(rows, {r.name, r.master, in_sync, share(r.memory_used, r.memory), r.buckets})
-    end
-    output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'buckets'})
-    rows = {}
     for _, w in ipairs(status.work or {}) do
         table.insert(rows, {w.name, share(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
     end

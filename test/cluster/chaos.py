@@ -1,10 +1,13 @@
-"""Faults under load: clients write through any instance while instances die, stop and are cut off; then what they saw
-is judged.
+"""Faults under load: clients write through any instance while instances die, stop, are cut off, lose their
+folders and start on old copies; then what they saw is judged.
 
 Three kinds of data, each a promise of its own:
 - registers: every history of one key must be linearizable;
-- a set: what was acknowledged is there at the end, and what was never sent is not;
+- a set: what was acknowledged is there at the end, and what was never sent is not; every count of it lies between
+  the two;
 - accounts: transfers inside one bucket keep the sum, whenever it is read.
+
+While an instance stops on SIGTERM, clients of the other instances must see no error.
 
 With `--heavy` there are also sets on vinyl, of rows of up to 900 kB and in a global table of 200 MiB, while indexes and
 columns of these tables come and go. At the end all instances have the same global rows, and the schema can be changed.
@@ -47,6 +50,7 @@ ACCOUNTS = 8
 BALANCE = 100
 CALL_TIMEOUT_S = 20
 SETTLE_S = 60
+COUNT_PAUSE_S = 0.05
 # A replica that was away makes each change again, and reads all of a vinyl table for it.
 SCHEMA_PAUSE_S = 0.2
 # Rows of global tables travel in one entry of the log, which takes 1 MiB less 4 KiB.
@@ -72,7 +76,9 @@ KINDS = {
     "pauses": ["pause_master"],
     "power": ["lose_power"],
     "planned": ["stop", "hand_over"],
+    "stops": ["stop"],
     "members": ["exchange"],
+    "folders": ["wipe", "restore"],
     "partitions": ["part_master", "part_one_way", "part_minority", "part_from_raft"],
 }
 
@@ -92,9 +98,13 @@ class Report:
     broken_registers: list = dataclasses.field(default_factory=list)
     registers: int = 0
     wrong_sums: list = dataclasses.field(default_factory=list)
+    counts: int = 0
+    wrong_counts: list = dataclasses.field(default_factory=list)
+    errors_from_stops: list = dataclasses.field(default_factory=list)
 
     def violations(self):
-        return self.lost + self.invented + self.broken_registers + self.wrong_sums
+        wrong = self.broken_registers + self.wrong_sums + self.wrong_counts
+        return self.lost + self.invented + wrong + self.errors_from_stops
 
     def __str__(self):
         lines = [
@@ -104,6 +114,9 @@ class Report:
             f"registers judged {self.registers}, not linearizable {len(self.broken_registers)}",
             f"acknowledged and lost {len(self.lost)}, never sent and there {len(self.invented)}",
             f"wrong sums {len(self.wrong_sums)}",
+            f"counts judged {self.counts}, wrong {len(self.wrong_counts)}",
+            f"errors from orderly stops {len(self.errors_from_stops)}",
+            *map(str, (self.wrong_counts + self.errors_from_stops)[:10]),
         ]
         return "\n".join(lines)
 
@@ -111,11 +124,14 @@ class Report:
 class Client(threading.Thread):
     """One client; talks to one instance after another, a new one after each error."""
 
+    # Whether its requests fail only because of faults.
+    EXPECTS_SUCCESS = False
+
     def __init__(self, chaos, number):
         super().__init__(daemon=True)
         self.chaos, self.number = chaos, number
         self.dice = random.Random(f"{chaos.seed}/{number}")
-        self.connection = None
+        self.instance = self.connection = None
 
     def run(self):
         while not self.chaos.is_over.is_set():
@@ -125,10 +141,21 @@ class Client(threading.Thread):
         """Calls a function and returns its result; raises Unknown or Refused."""
         try:
             if self.connection is None:
-                self.connection = self.dice.choice(self.chaos.cluster.instances).connect(timeout_s=CALL_TIMEOUT_S)
+                self.instance = self.dice.choice(self.chaos.cluster.instances)
+                self.connection = self.instance.connect(timeout_s=CALL_TIMEOUT_S)
         except (tarantool.error.Error, OSError) as error:
             time.sleep(0.01)
             raise Refused from error
+        stopping = self.chaos.stopping
+        try:
+            return self.request(function, args)
+        except (Unknown, Refused) as failure:
+            stopping = stopping or self.chaos.stopping
+            if self.EXPECTS_SUCCESS and stopping not in (None, self.instance):
+                self.chaos.report.errors_from_stops.append((stopping.name, function, str(failure.__cause__)))
+            raise
+
+    def request(self, function, args):
         try:
             answer = self.connection.call(f"picodata.{function}", args)
             return answer[0] if len(answer) else None
@@ -167,6 +194,8 @@ class Refused(Exception):
 class RegisterClient(Client):
     """Reads and writes registers, each value once."""
 
+    EXPECTS_SUCCESS = True
+
     def work(self):
         slot = self.dice.randrange(REGISTERS)
         key, value = self.chaos.register(slot), next(self.chaos.values)
@@ -196,6 +225,7 @@ class SetClient(Client):
     """Inserts keys of its own, again and again, and remembers which were acknowledged."""
 
     TABLE = "numbers"
+    EXPECTS_SUCCESS = True
 
     def __init__(self, chaos, number):
         super().__init__(chaos, number)
@@ -218,6 +248,28 @@ class SetClient(Client):
         else:
             self.acknowledged.add(key)
             self.count("acknowledged")
+
+
+class CountClient(Client):
+    """Counts the set, which has at least the keys acknowledged before, and at most those sent by the end."""
+
+    EXPECTS_SUCCESS = True
+
+    def work(self):
+        self.chaos.is_over.wait(COUNT_PAUSE_S)
+        writers = [client for client in self.chaos.clients if type(client) is SetClient]
+        least = sum(len(writer.acknowledged) for writer in writers)
+        try:
+            if self.dice.random() < 0.5:
+                ((count,),) = self.call("sql", f"SELECT count(*) FROM {SetClient.TABLE}")["rows"]
+            else:
+                count = self.call("crud.len", SetClient.TABLE)
+        except (Unknown, Refused):
+            return
+        most = sum(len(writer.sent) for writer in writers)
+        self.count("counts")
+        if not least <= count <= most:
+            self.chaos.report.wrong_counts.append((self.instance.name, count, least, most))
 
 
 class DiskClient(SetClient):
@@ -278,6 +330,8 @@ class SchemaClient(Client):
 class BankClient(Client):
     """Transfers between accounts of one bucket, and reads of all of them in one snapshot."""
 
+    EXPECTS_SUCCESS = True
+
     def work(self):
         branch = self.dice.randrange(4)
         accounts = self.dice.sample(range(ACCOUNTS), 2)
@@ -331,6 +385,9 @@ class Chaos:
         self.values = itertools.count(1)
         self.histories = collections.defaultdict(list)
         self.generation = [0] * REGISTERS
+        self.clients = []
+        # The instance that was sent SIGTERM and is not started again yet.
+        self.stopping = None
         self.has_tiers = any("tier" in instance.config for instance in cluster)
 
     def prepare(self):
@@ -368,11 +425,12 @@ class Chaos:
         kinds = list(
             itertools.islice(itertools.cycle([RegisterClient, RegisterClient, SetClient, BankClient]), clients)
         )
+        kinds.append(CountClient)
         if self.is_heavy:
             kinds += [DiskClient, LargeClient, GlobalClient, SchemaClient]
         if self.has_tiers:
             kinds.append(Mover)
-        threads = [kind(self, n) for n, kind in enumerate(kinds)]
+        threads = self.clients = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
         for kind in strikes:
@@ -392,6 +450,9 @@ class Chaos:
         name = self.dice.choice(KINDS[kind] if kind else [name for k in possible for name in KINDS[k]])
         self.report.faults[name] += 1
         getattr(self, name)()
+        self.settle()
+
+    def settle(self):
         self.cluster.wait_whole(SETTLE_S)
         for instance in self.cluster:
             wait_until(lambda i=instance: i.eval(TRANSFER) is not None, "the function to be there", SETTLE_S)
@@ -430,9 +491,56 @@ class Chaos:
 
     def stop(self):
         victim = self.dice.choice(self.cluster.instances)
+        self.stop_in_order(victim)
+        victim.start()
+
+    def stop_in_order(self, victim):
+        self.stopping = victim
         victim.stop()
         self.hold()
+        self.stopping = None
+
+    def wipe(self):
+        """An instance loses its folder and starts as a founder does, with only itself in `peers`: it is refused."""
+        victim = self.dice.choice(self.cluster.instances)
+        victim.kill()
+        shutil.rmtree(victim.config["data_dir"])
+        self.hold()
+        peers, victim.config["peers"] = victim.config["peers"], [victim.address]
+        logged = len(victim.log())
+        assert victim.start().exit_code(SETTLE_S) == 1
+        assert "exists already, with other data" in victim.log()[logged:]
+        victim.config["peers"] = peers
+        self.replace_itself(victim)
+
+    def replace_itself(self, victim):
+        """Starts an instance that has lost its data as the guide says."""
+        asked = self.cluster.running()[0]
+        wait_until(lambda: asked.state_of(victim) != "Online", f"{victim.name} to be missed", SETTLE_S)
+        shutil.rmtree(victim.config["data_dir"])
+        victim.config["replaces"] = victim.name
         victim.start()
+        del victim.config["replaces"]
+
+    def restore(self):
+        """An instance starts on a copy of its folder from which the writes of the last seconds are missing."""
+        victim = self.dice.choice(self.cluster.instances)
+        folder, copy = victim.config["data_dir"], victim.folder / "copy"
+        self.stop_in_order(victim)
+        shutil.copytree(folder, copy)
+        victim.start()
+        self.settle()
+        self.hold()
+        victim.kill()
+        shutil.rmtree(folder)
+        copy.rename(folder)
+        logged = len(victim.log())
+        victim.start()
+        wait_until(lambda: not victim.is_running() or "is online" in victim.log()[logged:], "its start", SETTLE_S)
+        if not victim.is_running():
+            # It had discarded its data and rejoined after the copy was made.
+            assert "the cluster has replaced" in victim.log()[logged:]
+            self.replace_itself(victim)
 
     def hand_over(self):
         asked = self.cluster[0]

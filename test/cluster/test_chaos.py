@@ -15,6 +15,8 @@ def check(report, seconds):
     assert report.acknowledged > FLOOR * seconds, "too little was done under these faults"
     assert report.lost == [] and report.invented == []
     assert report.wrong_sums == []
+    assert report.counts and report.wrong_counts == []
+    assert report.errors_from_stops == []
     assert report.broken_registers == []
 
 

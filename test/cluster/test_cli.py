@@ -543,6 +543,7 @@ def test_status_tells_what_it_can_not_know(workshop):
     wait_until(lambda: cluster[0].status()["leader"] is None, "the end of the leader's office")
     status, out, _ = run("status", address(cluster[0]))
     assert status == 3 and "known last" in out and "No answer now from i2, i3" in out, out
+    assert out.count("Online") == 1, out
 
 
 def test_status_exits_with_3_while_buckets_are_not_served(workshop):
@@ -554,6 +555,23 @@ def test_status_exits_with_3_while_buckets_are_not_served(workshop):
     cluster[2].kill()
     out = wait_until(lambda: (done := run("status", at))[0] == 3 and "no leader" not in done[1] and done[1], "status 3")
     assert "are not served" in out and run("status", at, "--json")[0] == 3
+
+
+def test_status_names_spares_voters_and_places(workshop):
+    cluster = workshop.cluster(2, failure_domain={"zone": "a"}).start().wait_balanced()
+    db = cluster[0]
+
+    def row(name):
+        lines = run("status", address(db))[1].splitlines()
+        return next([cell.strip() for cell in line.split("|")] for line in lines if line.strip().startswith(f"{name} "))
+
+    assert "Warning: only i1 votes" in run("status", address(db))[1]
+    assert row("i1")[1:4] == ["Online", "master", "yes"] and row("i1")[-1] == "zone=a"
+    db.call("set_weight", "default_2", 0)
+    wait_until(lambda: row("i2")[1:4] == ["Online", "spare", "no"], "a spare")
+    assert row("default_2")[-2:] == ["0", "0"]
+    db.call("expel", "i2")
+    wait_until(lambda: row("i2")[1:3] == ["Expelled", "-"], "it to leave")
 
 
 def test_expel_says_how_many_copies_are_left(workshop):

@@ -62,6 +62,7 @@ def test_moves_leave_a_small_instance_room_for_writes(workshop):
     fill(db, 44_000, 1000)
     wait_rest(db)
     assert "would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", "i2")
+    assert "will stay on default_2" in db.call("set_weight", "default_2", 0, {"dry_run": True})["lines"][-1]
     (small,) = add_tier(cluster, "small", 1, memtx_memory=64 * MIB)
     db.sql("CREATE TABLE other (id INT PRIMARY KEY, body TEXT) DISTRIBUTED BY (id) IN TIER small")
     assert "small_1 has room for" in str(db.sql("EXPLAIN ALTER TABLE t SET TIER small"))
@@ -78,6 +79,7 @@ def test_a_replica_without_memory_says_so_and_copies_anew_when_the_rows_fit(work
     fill(db, 60_000, 1000)
     wait_until(lambda: "memtx_memory" in (db.status()["instances"][1]["raft_error"] or ""), "the cause")
     wait_until(lambda: "i2 is blocked: its memtx_memory" in run("status", address(db))[1], "the command to print it")
+    why(db, "copies of default_1", "i2 has no memory for the rows of its master")
     db.sql("DELETE FROM t WHERE id > 100")
     cluster.wait_in_sync(60)
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None

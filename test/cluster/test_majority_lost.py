@@ -103,6 +103,18 @@ def test_without_a_majority_nothing_is_promised_and_nothing_made_up(cluster):
         assert len(instance.status()["instances"]) == 4, "what it knows of the cluster is told"
 
 
+def test_a_learner_misses_a_leader_that_is_silent_and_has_not_closed_its_connections(workshop):
+    cluster = workshop.cluster(2).start()
+    leader = cluster.leader()
+    learner = next(i for i in cluster if i is not leader)
+    assert learner.status()["warnings"][0].startswith(f"only {leader.name} votes")
+    leader.pause()
+    wait_until(lambda: learner.status()["leader"] is None, "the leader to be missed")
+    assert learner.status()["unserved_buckets"] == 3000
+    leader.resume()
+    wait_until(lambda: learner.status()["leader"] == leader.name, "the leader to be heard again")
+
+
 def test_the_survivors_go_on_with_every_acknowledged_row_and_the_lost_stay_out(cluster):
     lost = one_voter_of_each(cluster)
     left = lose(cluster, lost)

@@ -3,11 +3,13 @@
 import os
 import random
 
+import placing
 import ports
 import pytest
 import tarantool
 from harness import wait_until
 from placing import is_spread
+from programs import refusal
 from relay import Relay
 from workers import Worker, retrying
 
@@ -139,3 +141,35 @@ def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
         wait_until(lambda: load.failed() or is_spread(cluster[0]), "equal shares", timeout_s=120)
         load.finish()
     load.check(cluster)
+
+
+def test_an_instance_leaves_although_a_destination_of_its_rows_is_down(workshop):
+    cluster = workshop.cluster(4, bucket_count=120).start().wait_balanced()
+    db, leaver = cluster[0], cluster[2]
+    db.sql(placing.PLAIN)
+    placing.fill(db, 6000, 2000)
+    wait_until(lambda: is_spread(db, 4), "rest")
+    db.call("balance", 1)
+    db.call("expel", leaver.name)
+
+    def destination():
+        status = db.status()
+        masters = {one["name"]: one["master"] for one in status["replicasets"]}
+        names = {masters[move["to"]] for move in status["moves"] if move["phase"] == "copying"} - {db.name}
+        return next((i for i in map(cluster.by_name, names) if i.eval("return box.space.t:len()")[0] > rows[i]), None)
+
+    rows = {i: i.eval("return box.space.t:len()")[0] for i in cluster}
+    dead = wait_until(destination, "rows to arrive at another instance")
+    dead.kill()
+    wait_until(lambda: db.call("balance", "on"), "a leader")
+    assert leaver.exit_code(60) == 0
+    assert [move["phase"] for move in db.status()["moves"]] == ["aborted"]
+
+    # Requests for its rows have waited long enough by now, or soon have.
+    assert "no member in sync has been online" in refusal("TIMEOUT", db.sql, "SELECT count(*) FROM t")
+    refusal("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
+
+    dead.start()
+    wait_until(lambda: is_spread(db, 3), "the partial copy to be deleted, and rest", 60)
+    assert db.sql("SELECT count(*), count(DISTINCT id) FROM t") == [[6000, 6000]]
+    assert sum(i.eval("return box.space.t:len()")[0] for i in cluster.running()) == 6000

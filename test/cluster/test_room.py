@@ -62,6 +62,8 @@ def test_an_instance_whose_memory_is_full_refuses_rows_and_goes_on(workshop):
     cluster.wait_in_sync()
     taken = fill(asked)
     assert taken > 10_000
+    wait_until(lambda: any(i["memory_full"] for i in asked.status()["instances"]), "status to say that one is full")
+    wait_until(lambda: any("refuses writes" in item["why"] for item in asked.status()["work"]), "work to say so")
     leader = asked.status()["leader"]
     # A large row of a global table is on every instance, however full.
     for _ in range(3):

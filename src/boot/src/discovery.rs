@@ -6,9 +6,11 @@
 //! The rule: a process bootstraps when every process in its set has answered that it is waiting too and with that same
 //! set, and its own address is the smallest of the set. Two can not both do so: of two that know each other only one is
 //! the smallest; and if B did not know A when it decided, then A, which must ask B before it decides, is told that B
-//! bootstraps, and joins it.
+//! bootstraps, and joins it. A process may be in the set under several addresses, such as `localhost:3301` and
+//! `127.0.0.1:3301`; an address is its own when it answers there itself.
 
 use crate::address::Address;
+use crate::member::Member;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +25,24 @@ pub struct Hello {
     pub name: String,
     pub address: Address,
     pub known: BTreeSet<Address>,
+    /// Set by a member that opens a connection. Builds before format 7 neither send nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub introduction: Option<Introduction>,
+}
+
+/// The first request of a member on a new connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Introduction {
+    pub caller: Member,
+    /// The instances that the caller's catalog has at the address that it connected to.
+    pub expects: BTreeSet<String>,
+}
+
+impl Hello {
+    /// Whether the caller is a member of a cluster of this name, which has an instance of this name at the address.
+    pub fn looks_for(&self, cluster: &str, name: &str) -> bool {
+        self.cluster == cluster && self.introduction.as_ref().is_some_and(|its| its.expects.contains(name))
+    }
 }
 
 /// The answer to a `Hello`, of the process that was asked.
@@ -33,7 +53,15 @@ pub enum Answer {
     /// It is making the cluster: ask again.
     Bootstrapping,
     /// It is a member of the cluster; `members` are addresses to ask for admission.
-    Member { cluster_id: String, members: BTreeSet<Address> },
+    Member {
+        cluster_id: String,
+        members: BTreeSet<Address>,
+        /// Its own name; older builds do not say it.
+        #[serde(default)]
+        name: Option<String>,
+    },
+    /// It is this member, and accepts the caller's `Introduction`.
+    Accepted(Member),
 }
 
 /// What to do next.
@@ -80,12 +108,26 @@ impl Discovery {
             name: self.name.clone(),
             address: self.address.clone(),
             known: self.known.clone(),
+            introduction: None,
         }
     }
 
-    /// Another process asked. Errors: `ForeignCluster`, `NameTaken` when another waiting process has our name.
+    /// Another process asked.
+    ///
+    /// Errors: `ForeignCluster`; `NameTaken` and `Config` when another waiting process has our name or our address;
+    /// `NotReady` for a member, which takes this process for another one.
     pub fn asked(&mut self, hello: &Hello) -> Result<Answer> {
         check_cluster(&self.cluster, &hello.cluster)?;
+        if hello.introduction.is_some() {
+            // The cluster of an instance that lost its data is found this way even if `peers` names none of it.
+            if hello.looks_for(&self.cluster, &self.name) {
+                self.learn([&hello.address]);
+            }
+            return Err(Error::new(Code::NotReady, format!("instance \"{}\" is starting without data", self.name)));
+        }
+        if hello.name != self.name && hello.address == self.address {
+            return Err(address_in_use(&self.address, Some(&self.name)));
+        }
         if hello.name == self.name && hello.address != self.address {
             return Err(Error::new(
                 Code::NameTaken,
@@ -117,10 +159,21 @@ impl Discovery {
         self.known.first().unwrap_or(&self.address)
     }
 
+    /// Whether this process has heard of no other.
+    pub fn is_alone(&self) -> bool {
+        self.known.iter().all(|address| self.is_own(address))
+    }
+
+    fn is_own(&self, address: &Address) -> bool {
+        *address == self.address
+            || matches!(self.answers.get(address), Some(Answer::Waiting { name, .. }) if *name == self.name)
+    }
+
     /// What follows from all that is known. After `Bootstrap` it stays `Bootstrap`.
-    pub fn decide(&mut self) -> Decision {
+    /// Without `may_found` the process only joins.
+    pub fn decide(&mut self, may_found: bool) -> Decision {
         let member = self.answers.values().find_map(|answer| match answer {
-            Answer::Member { cluster_id, members } => Some((cluster_id.clone(), members.clone())),
+            Answer::Member { cluster_id, members, .. } => Some((cluster_id.clone(), members.clone())),
             _ => None,
         });
         if let Some((cluster_id, members)) = member {
@@ -131,7 +184,7 @@ impl Discovery {
         }
         let agrees = |address: &Address| matches!(self.answers.get(address), Some(Answer::Waiting { known, .. }) if *known == self.known);
         let others: BTreeSet<Address> = self.known.iter().filter(|a| **a != self.address).cloned().collect();
-        if self.known.first() == Some(&self.address) && others.iter().all(agrees) {
+        if may_found && self.is_own(self.founder()) && others.iter().all(agrees) {
             self.bootstrapping = true;
             return Decision::Bootstrap;
         }
@@ -145,6 +198,13 @@ impl Discovery {
             }
         }
     }
+}
+
+/// The error of a process whose `advertise` leads to another instance.
+pub fn address_in_use(address: &Address, by: Option<&str>) -> Error {
+    let other = by.map_or_else(|| "another instance".to_owned(), |name| format!("instance \"{name}\""));
+    Error::new(Code::Config, format!("advertise is {address}, but {other} runs at that address"))
+        .with_hint("set advertise to the address at which others reach this instance")
 }
 
 /// Refuses a process of another cluster.
@@ -190,7 +250,7 @@ mod tests {
                 continue;
             }
             if action == peers.len() {
-                match nodes[asker].decide() {
+                match nodes[asker].decide(true) {
                     Decision::Bootstrap => {
                         bootstrapped.push(asker);
                         member_of[asker] = Some(asker);
@@ -206,7 +266,9 @@ mod tests {
             }
             let hello = nodes[asker].hello();
             let answer = match member_of[action] {
-                Some(cluster) => Answer::Member { cluster_id: cluster.to_string(), members: BTreeSet::new() },
+                Some(cluster) => {
+                    Answer::Member { cluster_id: cluster.to_string(), members: BTreeSet::new(), name: None }
+                }
                 None => nodes[action].asked(&hello).unwrap(),
             };
             nodes[asker].answered(target, answer);
@@ -232,12 +294,12 @@ mod tests {
     #[test]
     fn nobody_bootstraps_while_a_peer_is_silent() {
         let mut node = Discovery::new("c", "i1", address(1), [address(2)]);
-        assert!(matches!(node.decide(), Decision::Ask(_)));
+        assert!(matches!(node.decide(true), Decision::Ask(_)));
         node.answered(address(2), Answer::Waiting { name: "i2".into(), known: [address(1), address(2)].into() });
         node.failed(&address(2));
-        assert!(matches!(node.decide(), Decision::Ask(_)));
+        assert!(matches!(node.decide(true), Decision::Ask(_)));
         node.answered(address(2), Answer::Waiting { name: "i2".into(), known: [address(1), address(2)].into() });
-        assert_eq!(node.decide(), Decision::Bootstrap);
+        assert_eq!(node.decide(true), Decision::Bootstrap);
     }
 
     #[test]
@@ -246,6 +308,32 @@ mod tests {
         let hello = |cluster: &str, name: &str, port| Discovery::new(cluster, name, address(port), []).hello();
         assert_eq!(node.asked(&hello("other", "i2", 2)).unwrap_err().code, Code::ForeignCluster);
         assert_eq!(node.asked(&hello("c", "i1", 2)).unwrap_err().code, Code::NameTaken);
+        assert_eq!(node.asked(&hello("c", "i2", 1)).unwrap_err().code, Code::Config);
         assert!(node.asked(&hello("c", "i2", 2)).is_ok());
+    }
+
+    #[test]
+    fn a_process_recognizes_itself_under_another_address() {
+        let mut node = Discovery::new("c", "i1", "localhost:1".parse().unwrap(), [address(1)]);
+        assert_eq!(node.decide(true), Decision::Ask([address(1)].into()));
+        let answer = node.asked(&node.hello()).unwrap();
+        node.answered(address(1), answer);
+        assert!(node.is_alone());
+        assert!(matches!(node.decide(false), Decision::Ask(_)));
+        assert_eq!(node.decide(true), Decision::Bootstrap);
+    }
+
+    #[test]
+    fn a_member_that_looks_for_this_instance_keeps_it_from_founding() {
+        let call = |expected: &str| {
+            let caller = Member { cluster_id: "id".into(), name: "i2".into(), uuid: "u".into(), raft_id: 2 };
+            let introduction = Some(Introduction { caller, expects: [expected.to_owned()].into() });
+            let hello = Hello { introduction, ..Discovery::new("c", "i2", address(2), []).hello() };
+            let mut node = Discovery::new("c", "i1", address(1), []);
+            assert_eq!(node.asked(&hello).unwrap_err().code, Code::NotReady);
+            node.decide(true)
+        };
+        assert_eq!(call("i1"), Decision::Ask([address(2)].into()));
+        assert_eq!(call("i7"), Decision::Bootstrap);
     }
 }

@@ -4,6 +4,7 @@
 
 use crate::address::Address;
 use crate::config::Config;
+use crate::member::Member;
 use model::{Code, Error, Format, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -58,6 +59,13 @@ pub struct Identity {
     /// The first member of a replicaset is making its storage: until it has, nothing in the folder is worth keeping.
     #[serde(default)]
     pub is_making_storage: bool,
+    /// A member of an existing cluster that looked for this instance after it had founded another one by mistake. It
+    /// counts as one of `peers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called_by: Option<Address>,
+    /// The folder was written by `picodata.backup` and has not been online since: it may lack acknowledged rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_backup: bool,
 }
 
 impl Identity {
@@ -69,6 +77,8 @@ impl Identity {
             instance_uuid,
             stage: Stage::Joining,
             is_making_storage: false,
+            called_by: None,
+            is_backup: false,
         }
     }
 
@@ -89,6 +99,12 @@ impl Identity {
         Ok(identity)
     }
 
+    /// The identity that this instance presents to others; None while it has no place in a cluster.
+    pub fn member(&self) -> Option<Member> {
+        let Stage::Member { cluster_id, raft_id, .. } = self.stage.clone() else { return None };
+        Some(Member { cluster_id, name: self.name.clone(), uuid: self.instance_uuid.clone(), raft_id })
+    }
+
     /// The identity of this member once it has discarded its data.
     pub fn anew(&self, instance_uuid: String, cluster_id: &str, members: BTreeSet<Address>) -> Self {
         let replaces = self.instance_uuid.clone();
@@ -96,9 +112,10 @@ impl Identity {
         Self { instance_uuid, stage, ..self.clone() }
     }
 
-    /// The identity of this member once its Raft log counts for nothing; None when it is not a member.
-    pub fn without_log(&self, members: BTreeSet<Address>) -> Option<Self> {
-        let Stage::Member { cluster_id, raft_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
+    /// The identity of this member once its Raft log counts for nothing; None when it is not a member. `raft_id` is the
+    /// number that the cluster knows it by.
+    pub fn without_log(&self, raft_id: u64, members: BTreeSet<Address>) -> Option<Self> {
+        let Stage::Member { cluster_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
             return None;
         };
         let stage = Stage::WithoutLog { cluster_id, raft_id, replicaset_uuid, joined_in, members };
@@ -148,10 +165,10 @@ mod tests {
             Identity { cluster: "x".into(), ..back.clone() }.check(&config).unwrap_err().code,
             Code::ForeignCluster
         );
-        let without_log = back.without_log(BTreeSet::new()).unwrap();
+        let without_log = back.without_log(3, BTreeSet::new()).unwrap();
         assert!(matches!(&without_log.stage, Stage::WithoutLog { joined_in: 2, .. }));
         assert_eq!(read(&without_log).unwrap(), without_log);
-        assert_eq!(without_log.without_log(BTreeSet::new()), None);
+        assert_eq!(without_log.without_log(3, BTreeSet::new()), None);
         let of_format = |number| read(&Identity { version: Format(number), ..back.clone() });
         assert_eq!(of_format(2).unwrap().version, Format(2));
         assert_eq!(

@@ -9,10 +9,12 @@ pub mod discovery;
 pub mod followed;
 pub mod identity;
 pub mod log_file;
+pub mod member;
 pub mod yaml;
 
 pub use address::Address;
 pub use config::Config;
-pub use discovery::{Answer, Decision, Discovery, Hello};
+pub use discovery::{Answer, Decision, Discovery, Hello, Introduction};
 pub use followed::Followed;
 pub use identity::Identity;
+pub use member::Member;

@@ -1,13 +1,14 @@
 //! Who owns which buckets, and the moves under way.
 
 use crate::apply::{Change, Changes, conflict};
-use crate::op::is_default;
+use crate::op::{FORMAT_7, is_default};
 use crate::relocation::Relocation;
 use crate::shared::Shared;
 use crate::state::State;
 use model::{Code, Epoch, Error, ReplicasetName, Result, TierName};
 use serde::{Deserialize, Serialize};
 use sharding::map::FIRST_EPOCH;
+use sharding::receipts::RangeMap;
 use sharding::{BucketMap, BucketRange, MovePhase, OwnedRange, Tenure};
 use std::collections::BTreeMap;
 
@@ -58,6 +59,9 @@ pub struct Placement {
     /// The last relocations that were cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cancelled: Vec<u64>,
+    /// The buckets that came to their owner by a move in format 7 or later, of which its data has a receipt.
+    #[serde(default, skip_serializing_if = "RangeMap::is_empty")]
+    pub received: RangeMap<()>,
 }
 
 impl Placement {
@@ -80,22 +84,32 @@ impl Placement {
         self.owns_any(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
     }
 
-    /// Whether a replicaset has to stay. What it got by a move that was given up needs no deleting when it goes.
-    pub fn needs(&self, replicaset: &ReplicasetName) -> bool {
-        let takes_part = |m: &Move| m.from == *replicaset || (m.to == *replicaset && m.phase != MovePhase::Aborted);
-        self.owns_any(replicaset) || self.moves.values().any(takes_part)
-    }
-
-    /// Drops the moves of a replicaset that is no more: no member is left to delete a copy.
-    pub(crate) fn forget(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
-        let gone = |m: &Move| m.from == *replicaset || m.to == *replicaset;
-        let ids: Vec<MoveId> = self.moves.values().filter(|m| gone(m)).map(|m| m.id).collect();
-        self.moves.retain(|_, m| !gone(m));
-        ids.into_iter().map(Change::Move).collect()
+    /// Drops the records of some moves.
+    pub(crate) fn forget(&mut self, is_dropped: impl Fn(&Move) -> bool) -> Vec<Change> {
+        self.moves.extract_if(.., |_, m| is_dropped(m)).map(|(id, _)| Change::Move(id)).collect()
     }
 }
 
 impl State {
+    /// Whether a move concerns only its destination now, which has a partial copy to delete. The source may give the
+    /// buckets to others meanwhile, and leave.
+    pub fn is_detached(&self, record: &Move) -> bool {
+        record.phase == MovePhase::Aborted && self.format >= FORMAT_7
+    }
+
+    /// Whether a replicaset has to stay. What it got by a move that was given up needs no deleting when it goes.
+    pub fn needs(&self, replicaset: &ReplicasetName) -> bool {
+        let gives = |m: &Move| m.from == *replicaset && !self.is_detached(m);
+        let takes = |m: &Move| m.to == *replicaset && m.phase != MovePhase::Aborted;
+        self.placement.owns_any(replicaset) || self.placement.moves.values().any(|m| gives(m) || takes(m))
+    }
+
+    /// Drops the moves of a replicaset that is no more: no member is left to delete a copy.
+    pub(crate) fn forget_moves_of(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
+        let before = self.clone();
+        self.placement.make_mut().forget(|m| m.to == *replicaset || m.from == *replicaset && !before.is_detached(m))
+    }
+
     pub(crate) fn assign_buckets(
         &mut self,
         tier: &TierName,
@@ -159,8 +173,8 @@ impl State {
         let Some(map) = self.placement.map(tier).filter(|map| map.owns(from, buckets)) else {
             return Err(conflict(format!("replicaset \"{from}\" does not own all of the buckets {buckets}")));
         };
-        let clash = self.placement.moves.values().find(|m| m.tier == *tier && m.buckets.overlaps(buckets));
-        if let Some(other) = clash {
+        let mut overlapping = self.placement.moves.values().filter(|m| m.tier == *tier && m.buckets.overlaps(buckets));
+        if let Some(other) = overlapping.find(|m| m.to == *to || !self.is_detached(m)) {
             return Err(conflict(format!("move {} of the buckets {} is not over yet", other.id, other.buckets)));
         }
         if self.placement.moves.len() >= MOVES_MAX {
@@ -192,6 +206,9 @@ impl State {
         if let Some(entry) = placement.maps.get_mut(&tier) {
             entry.map.make_mut().assign(buckets, &to)?;
             entry.version = version;
+        }
+        if self.format >= FORMAT_7 {
+            placement.received.set(buckets, Some(()));
         }
         placement.version = version;
         self.set_phase(id, MovePhase::Finished, version);

@@ -5,6 +5,7 @@ use crate::apply::{Change, Changes};
 use crate::state::State;
 use crate::topology::{Instance, InstanceState};
 use model::{Code, Error, InstanceName, ReplicasetName, Result, TierName};
+use sharding::MovePhase;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What is lost for good when some instances are.
@@ -68,8 +69,8 @@ impl State {
             }
         }
         for name in losses.gone.keys() {
-            topology.replicasets.remove(name);
-            changes.extend(self.placement.make_mut().forget(name));
+            self.topology.make_mut().replicasets.remove(name);
+            changes.extend(self.forget_moves_of(name));
             changes.push(Change::Replicaset(name.clone()));
         }
         let touched: Vec<ReplicasetName> = self.topology.replicasets.keys().cloned().collect();
@@ -123,11 +124,17 @@ impl State {
         let placement = self.placement.make_mut();
         let Some(entry) = placement.maps.get_mut(&tier) else { return Ok(vec![]) };
         let owned: Vec<_> = entry.map.owned_by(gone).map(|range| range.buckets).collect();
-        for buckets in owned {
-            entry.map.make_mut().assign(buckets, &heir)?;
+        for buckets in &owned {
+            entry.map.make_mut().assign(*buckets, &heir)?;
+            placement.received.set(*buckets, None);
         }
         (entry.version, placement.version) = (version, version);
-        Ok(vec![Change::Buckets(tier)])
+        // The new owner must not delete these buckets for the sake of an aborted move.
+        let mut changes = placement.forget(|m| {
+            m.to == heir && m.phase == MovePhase::Aborted && owned.iter().any(|buckets| buckets.overlaps(m.buckets))
+        });
+        changes.push(Change::Buckets(tier));
+        Ok(changes)
     }
 
     /// A replicaset of which some members are left. Without its master it begins a new term; with none of them in sync,

@@ -101,7 +101,7 @@ impl State {
         let topology = self.topology.make_mut();
         if topology.is_vacant(replicaset) {
             topology.replicasets.remove(replicaset);
-            return self.placement.make_mut().forget(replicaset);
+            return self.forget_moves_of(replicaset);
         }
         topology.edit_replicaset(replicaset, version, |record| {
             record.in_sync.remove(name);

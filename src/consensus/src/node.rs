@@ -311,7 +311,7 @@ impl Node {
             raft_id: self.config.raft_id,
             role: self.role(),
             term: raft.term,
-            leader: self.leader(),
+            leader: self.leader().filter(|_| !self.is_leader_silent()),
             commit: raft.raft_log.committed,
             applied: self.applied,
             first_index: self.raw.store().compacted().index + 1,
@@ -392,6 +392,13 @@ impl Node {
                 ),
             )),
         }
+    }
+
+    /// A voter drops a silent leader when it stands for election. A learner never stands, and raft-rs would have it name
+    /// that leader for ever.
+    fn is_leader_silent(&self) -> bool {
+        let raft = &self.raw.raft;
+        raft.state == StateRole::Follower && raft.election_elapsed > 2 * self.config.election_ticks as usize
     }
 
     fn receiver(&self) -> Receiver {

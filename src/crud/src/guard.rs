@@ -22,6 +22,8 @@ pub enum BucketState {
     ReadOnly,
     /// Owned: reads and writes.
     Active,
+    /// Owned, but its rows are not here: the data was restored from a backup. Neither reads nor writes.
+    Missing,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +58,8 @@ pub struct BucketGuard {
     doubts: BTreeMap<BucketId, u32>,
     grid: Grid,
     traffic: Vec<Traffic>,
+    /// The buckets that stay `Missing` whatever else is set.
+    missing: Vec<BucketRange>,
 }
 
 impl BucketGuard {
@@ -76,6 +80,7 @@ impl BucketGuard {
             doubts: BTreeMap::new(),
             grid: Grid::default(),
             traffic: Vec::new(),
+            missing: Vec::new(),
         }
     }
 
@@ -138,6 +143,25 @@ impl BucketGuard {
         for slot in &mut self.slots[places] {
             slot.state = state;
         }
+        for missing in self.missing.iter().filter(|missing| missing.overlaps(buckets)) {
+            let places = self.places(*missing);
+            self.slots[places].iter_mut().for_each(|slot| slot.state = BucketState::Missing);
+        }
+    }
+
+    /// Sets which buckets are owned but not here. It takes effect with the next `set_state` for them.
+    pub fn set_missing(&mut self, missing: Vec<BucketRange>) {
+        self.missing = missing;
+    }
+
+    pub fn missing(&self) -> &[BucketRange] {
+        &self.missing
+    }
+
+    /// Errors: `Corrupted` when one of these buckets is owned but not here.
+    pub fn check_present(&self, buckets: BucketRange) -> Result<()> {
+        let missing = self.missing.iter().find(|missing| missing.overlaps(buckets));
+        missing.map_or(Ok(()), |missing| Err(self.lacks(missing.first.max(buckets.first))))
     }
 
     pub fn state(&self, bucket: BucketId) -> BucketState {
@@ -330,7 +354,19 @@ impl BucketGuard {
         Error::new(Code::NoMaster, format!("instance {} is not the master of its replicaset", self.instance))
     }
 
+    fn lacks(&self, bucket: BucketId) -> Error {
+        let message = format!(
+            "instance {} lacks the rows of bucket {bucket}: the bucket moved after a restored backup was made",
+            self.instance
+        );
+        Error::new(Code::Corrupted, message)
+            .with_hint("restore newer data, or give the rows up with picodata.recover{missing = true} on that instance")
+    }
+
     fn wrong_bucket(&self, bucket: BucketId) -> Error {
+        if self.state(bucket) == BucketState::Missing {
+            return self.lacks(bucket);
+        }
         let message =
             format!("bucket {bucket} is not on instance {} at catalog version {}", self.instance, self.version);
         Error::new(Code::WrongBucket, message)

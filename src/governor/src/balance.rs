@@ -37,7 +37,7 @@ pub struct Balance<'a> {
     pub replicasets: Vec<&'a Replicaset>,
     /// As it is when the running moves are through.
     pub scales: Scales,
-    /// All moves of the tier that have a record.
+    /// The moves of the tier that have a record, except aborted ones to replicasets without a master.
     pub moves: Vec<&'a Move>,
 }
 
@@ -47,7 +47,9 @@ impl<'a> Balance<'a> {
         let state = view.state;
         let map = state.placement.map(&tier.name)?;
         let replicasets = state.topology.replicasets_of(&tier.name).collect();
-        let moves = state.placement.moves.values().filter(|record| record.tier == tier.name).collect();
+        // An aborted move ends only when its destination is back, and no buckets go there until then.
+        let is_left_behind = |record: &Move| state.is_detached(record) && view.live_master(&record.to).is_none();
+        let moves = state.placement.moves.values().filter(|m| m.tier == tier.name && !is_left_behind(m)).collect();
         let mut balance = Self { view, tier, map, replicasets, moves, scales: Scales::new(vec![], vec![]) };
         let (pieces, is_measured) = balance.pieces();
         let holder = |((replicaset, weight), is_measured): ((&&Replicaset, f64), bool)| {
@@ -55,7 +57,8 @@ impl<'a> Balance<'a> {
             let other_bytes =
                 view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
             let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
-            let is_able = view.live_master(name).is_some() && is_measured && !state.is_relocating(&tier.name, name);
+            let is_served = view.live_master(name).is_some() && view.missing_buckets(name) == 0;
+            let is_able = is_served && is_measured && !state.is_relocating(&tier.name, name);
             Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING) + room / ESTIMATE), is_able }
         };
         let holders = balance.replicasets.iter().zip(balance.weights(&pieces)).zip(is_measured).map(holder).collect();

@@ -214,7 +214,11 @@ impl Outlook {
         let (wishes, mut spares) = (self.work.len(), arrangement.spares().count());
         for group in arrangement.groups.iter().filter(|group| group.has_rows) {
             let name = &group.replicaset.name;
-            if let Some(why) = copies(&arrangement, group, tier) {
+            if let Some(master) = view.live_master(name).filter(|master| view.lacks_memory(master)) {
+                let why = format!("{} is full and refuses writes; delete rows, or add a replicaset", master.name);
+                self.wish(format!("memory of {name}"), 0, Err(why));
+            }
+            if let Some(why) = copies(view, &arrangement, group, tier) {
                 let min = state.min_in_sync(group.replicaset);
                 let stops = |why| format!("{why}; writes wait until {min} are in sync");
                 let is_stopped = min > 1 && group.replicaset.in_sync.len() < min;
@@ -283,13 +287,35 @@ fn forming(view: &View<'_>, arrangement: &Arrangement<'_>) -> Option<Why> {
     unfinished.or_else(|| (!arrangement.is_at_rest()).then(joining))
 }
 
-fn copies<'a>(arrangement: &Arrangement<'a>, group: &Group<'a>, tier: &Tier) -> Option<Why> {
+/// What a member does that is not in sync, or what keeps it from getting there.
+fn catching_up(view: &View<'_>, member: &Instance) -> Why {
+    let name = &member.name;
+    let is_silent = view.answers(member) == Some(false);
+    match member.state {
+        InstanceState::Offline if member.transfer.is_none() => Err(format!("{name} is offline")),
+        _ if member.transfer.is_some() => Ok(format!("{name} is coming from another replicaset")),
+        _ if view.live_master(&member.replicaset).is_none() => Err(format!("{name} has no master to copy")),
+        _ if view.is_full(member) => Err(format!("the disk of {name} is full")),
+        _ if view.lacks_memory(member) => Err(format!("{name} has no memory for the rows of its master")),
+        _ if is_silent && view.has_lapsed(member) => Err(format!("{name} does not answer; start or expel it")),
+        // It does not listen before it has read its copy.
+        _ if is_silent => Ok(format!("{name} does not answer yet: it is copying its master's rows, or has stopped")),
+        _ => Ok(format!("{name} is catching up")),
+    }
+}
+
+fn copies<'a>(view: &View<'_>, arrangement: &Arrangement<'a>, group: &Group<'a>, tier: &Tier) -> Option<Why> {
     let in_sync = group.crew.iter().filter(|member| group.is_in_sync(member)).count();
-    let has = format!("{in_sync} of {} are in sync", arrangement.factor);
-    let is_offline = |member: &Instance| member.state == InstanceState::Offline && member.transfer.is_none();
+    let members = view.state.topology.members(&group.replicaset.name);
+    let leaving: Vec<_> = members.filter(|one| one.expelling && group.is_in_sync(one)).map(|one| &one.name).collect();
+    let has = match leaving.is_empty() {
+        true => format!("{in_sync} of {} are in sync", arrangement.factor),
+        false => format!("{in_sync} of {} are in sync without the leaving {}", arrangement.factor, list(leaving)),
+    };
     Some(match group.crew.iter().find(|member| !group.is_in_sync(member)) {
-        Some(member) if is_offline(member) => Err(format!("{has}, and {} is offline", member.name)),
-        Some(member) => Ok(format!("{has}; {} is catching up", member.name)),
+        Some(member) => {
+            catching_up(view, member).map(|why| format!("{has}; {why}")).map_err(|why| format!("{has}, and {why}"))
+        }
         None if in_sync == arrangement.factor => return None,
         None if in_sync > arrangement.factor => Ok(format!("{has}; one is set free")),
         None if in_sync == 0 => Err(format!("{has}; start a member, or see `picodata recover`")),
@@ -308,6 +334,11 @@ fn trouble<'a>(view: &View<'_>, replicasets: impl IntoIterator<Item = &'a Replic
             Some(format!("{name} has no member; start an instance in its tier"))
         }
         None => Some(format!("{name} has no master")),
+        Some(master) if view.missing_buckets(name) > 0 => Some(format!(
+            "{} lacks the rows of {} buckets of {name} since a restore",
+            master.name,
+            view.missing_buckets(name)
+        )),
         Some(_) => Some(format!("{name}: {}", view.survey.masters.get(name)?.trouble.as_ref()?)),
     })
 }

@@ -64,6 +64,10 @@ pub struct Observed {
     pub stray: bool,
     /// Whether the instance's disk is full: its log has taken no write for a second or longer.
     pub full: bool,
+    /// Whether the instance has no memory for writes as a master, or for its master's rows.
+    pub lacks_memory: bool,
+    /// As a master: how many of its buckets are not in its data, which was restored from a backup.
+    pub missing_buckets: u32,
     /// The newest format that the instance's build reads.
     pub reads: Format,
     /// The members that the instance's replication is set up with.
@@ -177,6 +181,15 @@ impl View<'_> {
     /// Whether the instance can be asked to do something now.
     pub fn can_ask(&self, instance: &Instance) -> bool {
         self.answers(instance) == Some(true)
+    }
+
+    /// How many buckets a replicaset owns whose rows its master lacks.
+    pub fn missing_buckets(&self, replicaset: &ReplicasetName) -> u32 {
+        self.live_master(replicaset).and_then(|master| self.observed(master)).map_or(0, |its| its.missing_buckets)
+    }
+
+    pub fn lacks_memory(&self, instance: &Instance) -> bool {
+        self.observed(instance).is_some_and(|observed| observed.lacks_memory)
     }
 
     /// The replicaset's master, if it has one that is online.

@@ -93,7 +93,7 @@ const FOR_USERS: &[(&str, Handler, Admission)] = &[
 ];
 
 const FOR_INSTANCES: &[(&str, Handler)] = &[
-    (start::DISCOVER_DOOR, start::admission::serve_discover),
+    (node::identity::DISCOVER_DOOR, start::admission::serve_discover),
     (start::JOIN_DOOR, start::admission::serve_join),
     (start::standing::DOOR, start::standing::serve),
     (admin::recover::LOG_DOOR, admin::recover::serve_log),
@@ -160,9 +160,14 @@ const DRAINED: &[(&str, Work)] = &[
     (router::tasks::DOOR, Work::Request),
 ];
 
+/// The functions for processes that can not introduce themselves as members yet. Their requests name the cluster.
+const FOR_STARTING: [&str; 4] =
+    [node::identity::DISCOVER_DOOR, start::JOIN_DOOR, start::standing::DOOR, replication::history::HISTORY_DOOR];
+
 /// Registers all of them.
 pub fn open() {
     FOR_USERS.iter().for_each(|(name, handler, admits)| door::register_for(name, *handler, Some(*admits)));
     FOR_INSTANCES.iter().for_each(|(name, handler)| door::register(name, *handler));
     DRAINED.iter().for_each(|(name, work)| door::set_work(name, *work));
+    door::admit_peers(|name| if FOR_STARTING.contains(&name) { Ok(()) } else { node::identity::check_accepted() });
 }

@@ -47,7 +47,7 @@ fn end_if_expelled(node: &Node, state: &State) {
     // While it starts, `start` refuses with the reason.
     let is_started = node.facts.incarnation.get() > 0;
     if is_started && state.topology.instances.get(&node.me.name).is_some_and(is_expelled) {
-        log::error!("picodata: instance {} was expelled from the cluster; its process ends", node.me.name);
+        log::error!("instance {} was expelled from the cluster; its process ends", node.me.name);
         // SAFETY: sends this process the signal by which Tarantool shuts down in good order.
         unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };
     }

@@ -9,6 +9,7 @@ pub mod fullness;
 pub mod hash;
 pub mod map;
 pub mod moves;
+pub mod receipts;
 pub mod sizes;
 
 pub use hash::{KeyHasher, bucket_in, bucket_of, bucket_of_key, hash_row, hash_values};

@@ -17,11 +17,21 @@ pub struct Options {
     pub has_programs: bool,
     /// Whether it has two tiers, whose rules, factors and machines change.
     pub has_tiers: bool,
+    /// Whether the founder loses its data folder, and founds a second cluster at its address.
+    pub loses_folder: bool,
 }
 
 impl Options {
     pub fn new(seed: u64) -> Self {
-        Self { seed, defect: None, is_traced: false, are_upgraded: false, has_programs: false, has_tiers: false }
+        Self {
+            seed,
+            defect: None,
+            is_traced: false,
+            are_upgraded: false,
+            has_programs: false,
+            has_tiers: false,
+            loses_folder: false,
+        }
     }
 }
 
@@ -92,6 +102,8 @@ pub enum Defect {
     OverlooksSpares,
     /// The replicaset that was last given buckets counts its rows several times.
     Overweighs,
+    /// Instances take whichever process runs at a member's address for that member.
+    TrustsAddresses,
 }
 
 /// The numbers of one run, drawn from its seed. Times are in microseconds of the simulated clock.

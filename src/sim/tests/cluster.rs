@@ -27,6 +27,8 @@ impl Total for Report {
         self.seals += one.seals;
         self.transfers += one.transfers;
         self.expulsions += one.expulsions;
+        self.lost_folders += one.lost_folders;
+        self.refused_callers += one.refused_callers;
     }
 
     fn virtual_us(&self) -> u64 {
@@ -73,6 +75,14 @@ fn tiers_rules_factors_and_replacements_keep_their_promises_on_every_seed() {
         run_seeds(first, count, |seed, is_traced| run(Options { is_traced, has_tiers: true, ..Options::new(seed) }));
     let rarest = total.seals.min(total.transfers).min(total.moves).min(2 * total.expulsions);
     assert!(count < 100 || rarest > count, "{total:?}");
+}
+
+#[test]
+fn a_founder_that_lost_its_folder_is_never_taken_for_its_former_self() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200));
+    let total =
+        run_seeds(first, count, |seed, is_traced| run(Options { is_traced, loses_folder: true, ..Options::new(seed) }));
+    assert!(count < 20 || total.lost_folders > count / 3 && total.refused_callers > count, "{total:?}");
 }
 
 #[test]

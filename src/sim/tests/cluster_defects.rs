@@ -12,7 +12,9 @@ fn assert_noticed(defect: Defect, seeds: RangeInclusive<u64>, promise: &str) {
         let are_upgraded = defect == Defect::RaisesFormatEarly;
         let has_programs = promise.starts_with("once") || promise == "one_holder";
         let has_tiers = matches!(promise, "in_tier" | "one_owner" | "copies" | "rest");
-        let options = Options { defect: Some(defect), are_upgraded, has_tiers, has_programs, ..Options::new(seed) };
+        let loses_folder = defect == Defect::TrustsAddresses;
+        let options =
+            Options { defect: Some(defect), are_upgraded, has_tiers, has_programs, loses_folder, ..Options::new(seed) };
         let Err(failure) = run(options) else { continue };
         if failure.what.starts_with(promise) {
             println!("{defect:?} is noticed by seed {seed}");
@@ -153,4 +155,10 @@ fn spares_that_nobody_sends_leave_rows_with_fewer_copies_than_they_could_have() 
 #[test]
 fn sizes_that_depend_on_the_last_move_keep_buckets_moving() {
     assert_noticed(Defect::Overweighs, 1..=500, "rest");
+}
+
+/// The cluster counts on log entries that the process at the founder's address never had.
+#[test]
+fn a_second_cluster_at_a_trusted_address_lacks_what_was_durable_there() {
+    assert_noticed(Defect::TrustsAddresses, 1..=50, "durability");
 }

@@ -43,6 +43,12 @@ pub fn read(greeting: &[u8; GREETING_BYTES]) -> Result<Scramble> {
     salt.first_chunk().copied().ok_or_else(foreign)
 }
 
+/// The UUID of the server's data, which Tarantool puts at the end of the first line. All zeros before it has any.
+pub fn instance_uuid(greeting: &[u8; GREETING_BYTES]) -> &str {
+    let banner = std::str::from_utf8(&greeting[..LINE_BYTES]).unwrap_or_default();
+    banner.split_whitespace().last().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -51,6 +57,7 @@ mod tests {
     fn our_own_greeting_is_understood() {
         let random = std::array::from_fn(|i| i as u8 * 3);
         assert_eq!(read(&write(&random)).unwrap(), effective_salt(&random));
+        assert_eq!(instance_uuid(&write(&random)), "00000000-0000-0000-0000-000000000000");
     }
 
     #[test]

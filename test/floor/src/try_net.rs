@@ -30,7 +30,8 @@ pub fn register() {
     });
     door::register("floor.operate", |call| {
         ask(call, |pool, address, _, argument, deadline| {
-            pool.peer(address).map_err(CallError::not_sent)?.operate(argument, Durability::Replicated, deadline)
+            let peer = pool.peer(address).map_err(CallError::not_sent)?.expecting("");
+            peer.operate(argument, Durability::Replicated, deadline)
         })
     });
     door::register("floor.send", |call| {

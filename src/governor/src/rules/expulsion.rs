@@ -15,7 +15,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let replicaset = view.state.topology.replicasets.get(&instance.replicaset)?;
-    let needed = view.state.placement.needs(&replicaset.name);
+    let needed = view.state.needs(&replicaset.name);
     let is_draining = view.state.topology.is_draining(&replicaset.name);
     // Rows keep all their copies until they have left.
     let is_copy = is_draining && instance.is_online() && replicaset.in_sync.contains(&instance.name);

@@ -56,7 +56,7 @@ fn depose(view: &View<'_>, replicaset: &Replicaset, master: &InstanceName) -> Op
 
 /// A term without a master: hear the members in sync, then take the best.
 fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
-    if view.state.topology.is_draining(&replicaset.name) && !view.state.placement.needs(&replicaset.name) {
+    if view.state.topology.is_draining(&replicaset.name) && !view.state.needs(&replicaset.name) {
         return None; // The replicaset leaves and owns no bucket: there is nothing left to be master of.
     }
     let term = replicaset.master_term;

@@ -7,9 +7,8 @@
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, clock};
 use crate::net::CallError;
-use crate::node::{self, Node};
+use crate::node::{self, Node, Recipient};
 use crate::replication::lease;
-use boot::Address;
 use catalog::{Access, Instance, InstanceState, Setting, Shared, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_uint};
 use model::{Code, Error, InstanceName, Result, TableId};
@@ -136,8 +135,9 @@ fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<
             let mut args = Vec::with_capacity(16);
             write_array_len(&mut args, 1);
             write_uint(&mut args, known);
-            let address: Address = state.topology.instance(&master)?.address.parse()?;
-            let answer = node.call(&address, DOOR, &args, Deadline::after_ms(WAIT_MS)).map_err(CallError::for_read)?;
+            let recipient = Recipient::from(state.topology.instance(&master)?);
+            let answer =
+                node.call(&recipient, DOOR, &args, Deadline::after_ms(WAIT_MS)).map_err(CallError::for_read)?;
             let mut reader = Reader::new(&answer);
             if reader.take_nil() { Ok(None) } else { decode(reader.bin()?).map(Some) }
         })

@@ -9,8 +9,7 @@
 
 use crate::host::{Call, Deadline, fiber, process};
 use crate::net::{CallError, protocol};
-use crate::node::{self, Node};
-use boot::Address;
+use crate::node::{self, Node, Recipient};
 use catalog::{Entry, Guard, Instance, InstanceState, Losses, Op, Setting, State};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Code, Error, InstanceName, Result};
@@ -31,7 +30,11 @@ const FAREWELL_S: f64 = 0.3;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Options {
+    #[serde(default)]
     lost: Vec<String>,
+    /// Whether this is about buckets that restored data lacks (`missing_buckets`).
+    #[serde(default)]
+    missing: bool,
     #[serde(default)]
     confirm: Option<String>,
 }
@@ -72,6 +75,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let (options,): (Options,) = rmp_serde::from_slice(call.args()).map_err(usage)?;
     let lost: BTreeSet<InstanceName> = options.lost.into_iter().map(InstanceName).collect();
     let node = node::get()?;
+    if options.missing {
+        if !lost.is_empty() {
+            return Err(Error::new(Code::Argument, "picodata.recover takes lost or missing, not both"));
+        }
+        return call.reply(&super::missing_buckets::give_up(node, options.confirm.as_deref())?);
+    }
     let mut plan = plan(node, &lost)?;
     let Some(confirmed) = options.confirm else { return call.reply(&plan.encode(&lost)) };
     plan.check(&lost, &confirmed)?;
@@ -181,8 +190,8 @@ fn here(node: &Node) -> LogEnd {
 }
 
 fn ask_log(node: &Node, instance: &Instance) -> Result<LogEnd> {
-    let address: Address = instance.address.parse()?;
-    let answer = node.call(&address, LOG_DOOR, &[0x90], Deadline::after_ms(ASK_MS)).map_err(CallError::for_read)?;
+    let recipient = Recipient::from(instance);
+    let answer = node.call(&recipient, LOG_DOOR, &[0x90], Deadline::after_ms(ASK_MS)).map_err(CallError::for_read)?;
     let mut reader = Reader::new(&answer);
     reader.array_len()?;
     Ok(LogEnd { last_term: reader.uint()?, last_index: reader.uint()?, term: reader.uint()? })

@@ -91,7 +91,7 @@ fn step_down(node: &Node, deadline: Deadline) {
         log::warn!("stopping: some calls are still running after role_drain_s, and will be interrupted");
     }
     if let Err(error) = hand_replicaset_over(node) {
-        log::warn!("picodata: this instance ends as a master: {error}");
+        log::warn!("this instance ends as a master: {error}");
     }
     hand_raft_over(node);
 }
@@ -140,7 +140,7 @@ fn try_to_hand_over(node: &Node, deadline: Deadline) -> Result<()> {
         return Err(Error::new(Code::Conflict, "no other member is in sync"));
     }
     let master = topology::hand_over(node, &replicaset.name, (None, false), deadline)?;
-    log::info!("picodata: {master} is the master in place of this instance, which ends");
+    log::info!("{master} is the master in place of this instance, which ends");
     Ok(())
 }
 

@@ -23,7 +23,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshots();
-    write_map_len(out, 17);
+    write_map_len(out, 20);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
@@ -51,11 +51,68 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
         found.map(|what| format!("{}: {what}", instance.name))
     });
     texts(out, "differs", &differs.collect::<Vec<_>>());
+    let unserved: Vec<(u32, String)> =
+        topology.replicasets.values().filter_map(|replicaset| unserved(node, state, replicaset)).collect();
+    let (counts, reasons): (Vec<u32>, Vec<String>) = unserved.into_iter().unzip();
+    let undistributed =
+        topology.tiers.values().filter(|tier| tier.is_founding() && state.placement.map(&tier.name).is_none());
+    let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
+    number(out, "unserved_buckets", count);
+    texts(out, "unserved", &reasons);
+    texts(out, "warnings", &Vec::from_iter(single_voter(state, &raft)));
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
     write_str(out, "work");
     wire::message::encode(&bulletin.work).map(|work| out.extend(work))
+}
+
+/// How many buckets of a replicaset can not be read now, and why; None when all can.
+fn unserved(node: &Node, state: &State, replicaset: &Replicaset) -> Option<(u32, String)> {
+    let name = &replicaset.name;
+    let owned = state.placement.map(&replicaset.tier).map_or(0, |map| map.count_of(name));
+    let master = replicaset.master.as_ref().and_then(|master| state.topology.instances.get(master));
+    let (count, why) = match master {
+        _ if node.raft.leader().is_none() => (owned, "masters do not serve without a Raft leader".into()),
+        None => (owned, "it has no master".into()),
+        Some(master) if !master.is_online() => (owned, format!("its master {} is offline", master.name)),
+        Some(master) => {
+            let why = format!("they moved after the backup was made that {} runs on", master.name);
+            (progress::lag(node, &master.name).missing_buckets, why)
+        }
+    };
+    (count > 0).then(|| (count, format!("{count} buckets of {name} are not served: {why}")))
+}
+
+/// A cluster of several instances that stops when one particular instance does.
+fn single_voter(state: &State, raft: &consensus::Status) -> Option<String> {
+    let members = || state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
+    let voters: Vec<&Instance> = members().filter(|instance| raft.membership.is_voter(instance.raft_id)).collect();
+    let ([voter], 2..) = (&voters[..], members().count()) else { return None };
+    Some(format!("only {} votes: the cluster stops when it does; it takes three voters to survive a loss", voter.name))
+}
+
+/// An instance's part in keeping rows; None once it is expelled.
+fn role(state: &State, instance: &Instance, is_master: bool) -> Option<&'static str> {
+    let has_buckets = state.topology.tiers.get(&instance.tier).is_some_and(|tier| tier.bucket_count > 0);
+    match instance.state {
+        InstanceState::Expelled => None,
+        _ if !has_buckets => Some("witness"),
+        _ if !state.placement.holds_rows(&instance.replicaset) => Some("spare"),
+        _ => Some(if is_master { "master" } else { "replica" }),
+    }
+}
+
+/// Why the last attempt failed to connect to an instance that is not known to be online.
+fn connection_error(node: &Node, instance: &Instance) -> Option<String> {
+    let is_other = instance.name != node.me.name && instance.state != InstanceState::Expelled;
+    if !is_other || instance.is_online() && node.raft.leader().is_some() {
+        return None;
+    }
+    let peer = node.pool.peer(&instance.address).ok()?;
+    // For the next call: nothing else may connect to it from here.
+    peer.connect();
+    peer.failure().map(|error| error.message)
 }
 
 fn write_move(m: &Move, out: &mut Vec<u8>) {
@@ -78,15 +135,22 @@ fn write_move(m: &Move, out: &mut Vec<u8>) {
 fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consensus::Status, out: &mut Vec<u8>) {
     let replicaset = state.topology.replicasets.get(&instance.replicaset);
     let is_master = replicaset.is_some_and(|replicaset| replicaset.master.as_ref() == Some(&instance.name));
-    let Lag { entries, error, build, schema } = match instance.state {
+    let Lag { entries, error, build, schema, lacks_memory, .. } = match instance.state {
         InstanceState::Expelled => Lag::default(),
         _ => progress::lag(node, &instance.name),
     };
-    write_map_len(out, 17);
+    write_map_len(out, 21);
     text(out, "name", Some(instance.name.as_str()));
     text(out, "state", Some(instance.state.name()));
     write_str(out, "master");
     write_bool(out, is_master);
+    text(out, "role", role(state, instance, is_master));
+    write_str(out, "failure_domain");
+    write_map_len(out, instance.failure_domain.len());
+    instance.failure_domain.iter().for_each(|(key, value)| text(out, key, Some(value)));
+    write_str(out, "memory_full");
+    write_bool(out, lacks_memory);
+    text(out, "connection_error", connection_error(node, instance).as_deref());
     text(out, "replicaset", Some(instance.replicaset.as_str()));
     text(out, "tier", Some(instance.tier.as_str()));
     text(out, "address", Some(&instance.address));

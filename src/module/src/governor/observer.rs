@@ -4,16 +4,15 @@ use crate::governor::report::{self, PING_MS, Report};
 use crate::host::fiber::FiberHandle;
 use crate::host::{Deadline, Event, clock, fiber};
 use crate::net::{CallError, Socket};
-use crate::node::Node;
 use crate::node::progress::{self, Build, Heard, Lag, Progress};
+use crate::node::{Node, Recipient};
 use crate::replication::lease;
 use crate::router;
-use boot::Address;
 use catalog::{InstanceState, Setting};
 use governor::{Leader, Observed};
 use model::msgpack::Reader;
 use model::{InstanceName, Result};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
@@ -45,6 +44,8 @@ pub struct Observer {
     /// How the instance follows the cluster's log.
     following: RefCell<Option<Heard>>,
     fiber: RefCell<Option<FiberHandle>>,
+    /// Whether a process listened at the address at the last probe.
+    was_listening: Cell<bool>,
 }
 
 impl Observer {
@@ -63,13 +64,13 @@ impl Observer {
             report: RefCell::new(None),
             following: RefCell::new(None),
             fiber: RefCell::new(None),
+            was_listening: Cell::new(false),
         });
         let is_me = *name == node.me.name;
-        let target: Address = address.parse()?;
         let theirs = Rc::clone(&observer);
         let handle = fiber::spawn("pico_observer", move || {
             while !fiber::is_cancelled() {
-                let asked = if is_me { theirs.look(node) } else { theirs.ask(node, &target) };
+                let asked = if is_me { theirs.look(node) } else { theirs.ask(node) };
                 match asked {
                     Ok(true) => wakeup.notify_all(),
                     Ok(false) => {}
@@ -112,13 +113,16 @@ impl Observer {
     }
 
     /// Asks another instance. Returns whether there is news.
-    fn ask(&self, node: &Node, target: &Address) -> Result<bool> {
+    fn ask(&self, node: &Node) -> Result<bool> {
+        // An instance that rejoins without its data keeps its observer, and has another UUID.
+        let uuid = node.state().topology.instance(&self.name)?.uuid.clone();
+        let target = Recipient { address: self.address.clone(), uuid };
         let known = self.report.borrow().as_ref().map_or_else(|| Ok(Vec::new()), encode)?;
         let stamp_ns = self.leader.borrow_mut().stamp(&self.name);
         let stamp_ns = if self.has_lease(node) { stamp_ns } else { 0 };
         let args = report::args(&known, stamp_ns, lease_ms(node), &progress::tell()?);
         let deadline = Deadline::after_ms(PING_MS + GRACE_MS);
-        let answer = node.call(target, report::DOOR, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&target, report::DOOR, &args, deadline).map_err(CallError::for_read)?;
         let mut reader = Reader::new(&answer);
         let count = reader.array_len()?;
         let report: Report = decode(reader.bin()?)?;
@@ -145,6 +149,15 @@ impl Observer {
         if fiber::is_cancelled() {
             return false;
         }
+        // A process that starts there without data has to hear of the cluster before it founds another.
+        let was_listening = self.was_listening.replace(!is_gone);
+        if !is_gone
+            && !is_me
+            && !was_listening
+            && let Ok(peer) = node.pool.peer(&self.address)
+        {
+            peer.retry_now();
+        }
         self.leader.borrow_mut().missed(&self.name, is_gone, has_ended);
         is_gone
     }
@@ -158,7 +171,10 @@ impl Observer {
         let full = progress.as_ref().is_some_and(|progress| progress.full);
         let reads = progress.as_ref().and_then(|progress| progress.build.as_ref()).map(|build| build.reads);
         let memory_bytes = progress.as_ref().and_then(|progress| progress.memory_bytes);
-        let observed = Observed { full, memory_bytes, reads: reads.unwrap_or_default(), ..report.clone().into() };
+        let lacks_memory = progress.as_ref().is_some_and(|progress| progress.lacks_memory);
+        let missing_buckets = progress.as_ref().map_or(0, |progress| progress.missing_buckets);
+        let reads = reads.unwrap_or_default();
+        let observed = Observed { full, memory_bytes, lacks_memory, missing_buckets, reads, ..report.clone().into() };
         self.report.replace(Some(report));
         if let Some(progress) = progress {
             self.follows(node, progress);

@@ -71,7 +71,7 @@ pub fn on_change(node: &Node, state: &State) {
     let counted = record.filter(|record| record.uuid == node.me.uuid).map_or(0, |record| record.incarnation);
     let is_counted = node.facts.incarnation.get() > 0;
     if is_counted && counted > 0 && node.facts.incarnation.replace(counted) != counted {
-        log::warn!("picodata: the cluster has counted this start of the process again, as number {counted}");
+        log::warn!("the cluster has counted this start of the process again, as number {counted}");
         node.facts.changed.notify_all();
     }
     let seen = record.map_or(0, |record| state.topology.part_version(record));
@@ -133,7 +133,12 @@ pub fn report(node: &Node) -> Result<Report> {
             facts.lacks_memory_until.set(Deadline::after_ms(LACK_MS));
         }
         history::saw_own_rows(acks::written());
-        history::saw_link(link.is_some_and(|link| link.upstream), link.and_then(|link| link.failure.as_deref()));
+        let stands = link.is_some_and(|link| link.upstream);
+        let term = replicaset.map(|replicaset| replicaset.master_term);
+        let is_configured = facts.follows.borrow().as_ref().map(|(term, _)| *term) == term;
+        let is_misled = is_configured && links.values().any(|other| other.upstream);
+        let misled = is_misled.then_some("it follows another member than the master");
+        history::saw_link(stands, link.and_then(|link| link.failure.as_deref()).or(misled));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !stray;
     facts.was_ready.set(facts.was_ready.get() || ready);

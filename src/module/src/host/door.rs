@@ -88,6 +88,12 @@ thread_local! {
     static DOORS: RefCell<HashMap<&'static str, &'static Door>> = RefCell::new(HashMap::new());
     static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
     static RESTRICTION: Cell<Option<Admission>> = const { Cell::new(None) };
+    static PEER_ADMISSION: Cell<Option<Admission>> = const { Cell::new(None) };
+}
+
+/// Has `admits` checked before each call that another instance makes.
+pub fn admit_peers(admits: Admission) {
+    PEER_ADMISSION.set(Some(admits));
 }
 
 /// Errors: `InvalidStatement` within a transaction that the caller began with Tarantool's own functions. A request would
@@ -194,6 +200,9 @@ unsafe extern "C" fn enter_from_iproto(
         };
         // SAFETY: the context of the call that has just begun.
         unsafe { super::reply::unwrap(ctx) };
+        if let Some(admits) = PEER_ADMISSION.get().filter(|_| door.is_for_peers) {
+            admits(door.name)?;
+        }
         let arrived = if door.is_for_peers { parts::take(args)? } else { Arrived::All };
         let args = match &arrived {
             Arrived::All => args,

@@ -50,13 +50,13 @@ fn look(name: &str) {
     if std::fs::rename(path, &taken).is_err() {
         return;
     }
-    log::warn!("picodata: failpoint {text}");
+    log::warn!("failpoint {text}");
     match (words.next(), words.next().and_then(|word| word.parse::<u64>().ok())) {
         // SAFETY: ends the process without running anything of it.
         (Some("exit"), _) => unsafe { libc::_exit(EXIT_STATUS) },
         (Some("stall"), Some(ms)) => stall(Duration::from_millis(ms.min(STALL_MAX_MS))),
         (Some("park"), Some(ms)) => super::fiber::sleep(ms as f64 / 1e3),
-        _ => log::error!("picodata: a failpoint takes exit, stall MS or park MS, not {text}"),
+        _ => log::error!("a failpoint takes exit, stall MS or park MS, not {text}"),
     }
 }
 

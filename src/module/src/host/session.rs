@@ -73,7 +73,12 @@ pub fn id() -> u64 {
 
 /// Whether the running fiber works for a client whose connection is open.
 pub fn is_connected() -> bool {
-    ask(&SOCKET, c"fd").is_some_and(|socket| socket > 0)
+    socket().is_some()
+}
+
+/// The descriptor of the connection that the running fiber works for, while it is open.
+pub fn socket() -> Option<u64> {
+    ask(&SOCKET, c"fd").filter(|socket| *socket > 0)
 }
 
 /// The number of the user who logged in, as `box.session.uid()`, whatever the running function may do, or of the role

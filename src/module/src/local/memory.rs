@@ -8,7 +8,7 @@
 //! was room for, and after 2 MiB.
 
 use super::notes;
-use crate::host::setup;
+use crate::host::{clock, setup};
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use std::cell::{Cell, RefCell};
@@ -28,12 +28,16 @@ const SIZE_STEP: i64 = 20;
 
 /// After this many bytes memory is looked at again in any case.
 const ASKED_AFTER_BYTES: i64 = 2 << 20;
+/// For how long after a refusal memory counts as full, unless there is room for such a row before.
+const FULL_S: f64 = 60.0;
 
 thread_local! {
     /// How much may be written until memory is looked at again.
     static LEFT: Cell<i64> = const { Cell::new(0) };
     /// How many bytes may be written into places of tuples that are gone, by the size of a place.
     static PLACES: RefCell<BTreeMap<i64, i64>> = const { RefCell::new(BTreeMap::new()) };
+    /// The size of the last row that was refused, and when that was.
+    static REFUSED: Cell<Option<(i64, f64)>> = const { Cell::new(None) };
 }
 
 /// Tarantool's count of `memtx_memory`, in bytes.
@@ -138,7 +142,22 @@ pub fn admit(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
         return Ok(());
     }
     look_at_places()?;
-    if take_place(wanted) || is_on_disk() { Ok(()) } else { Err(full()) }
+    if take_place(wanted) || is_on_disk() {
+        return Ok(());
+    }
+    REFUSED.set(Some((wanted, clock::now_s())));
+    Err(full())
+}
+
+/// Whether a row was refused lately, and another of its size would be too.
+pub fn is_full() -> bool {
+    let is_refused = |(wanted, at_s): &(i64, f64)| {
+        let has_room = || Memory::ask().is_ok_and(|memory| memory.left() > slab(*wanted));
+        let has_place = || look_at_places().is_ok() && take_place(*wanted);
+        clock::now_s() - at_s < FULL_S && !has_room() && !has_place()
+    };
+    REFUSED.set(REFUSED.get().filter(is_refused));
+    REFUSED.get().is_some()
 }
 
 /// Checks before an entry of the given size is proposed that is not small: whether the log and a table would take it

@@ -10,7 +10,8 @@ pub type SpaceSpec = (u32, &'static str, &'static [(&'static str, &'static str)]
 /// Notes, which are no other instance's.
 pub const NOTES: Space = Space(515);
 pub const LOCAL: SpaceSpec = (NOTES.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
-/// For each table that was ever truncated, the last truncation that its rows have seen; replicated with them.
+/// For each table that was ever truncated, the last truncation that its rows have seen; replicated with them. It
+/// also has the receipts of moves (`storage::holdings`).
 pub const TRUNCATIONS: Space = Space(516);
 pub const REPLICATED: SpaceSpec =
     (TRUNCATIONS.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);

@@ -3,8 +3,8 @@
 use super::folder::Folder;
 use super::uuid;
 use crate::host::{failpoint, process};
-use boot::{Address, Identity};
-use model::{Code, Error, Format, Result};
+use boot::{Address, Config, Identity};
+use model::{Code, Error, Format, RaftId, Result};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -53,12 +53,31 @@ pub fn start_anew(cluster_id: &str, members: BTreeSet<Address>) -> Result<()> {
     begin_again_as(|old| Some(old.anew(instance_uuid, cluster_id, members)))
 }
 
-/// Discards the Raft log of this instance, which has lost its end: the process restarts with its rows, and asks the
-/// cluster's members for another number in Raft. Does not return.
+/// Discards all data and the membership of this instance: the process restarts and looks for its cluster, also at
+/// `called_by`. Does not return.
 ///
 /// Errors: what keeps the process from it; nothing has changed then.
-pub fn start_without_log(members: BTreeSet<Address>) -> Result<()> {
-    begin_again_as(|old| old.without_log(members))
+pub fn start_as_newcomer(config: &Config, called_by: Address) -> Result<()> {
+    let identity = Identity { called_by: Some(called_by), ..Identity::new(config, uuid::random()?) };
+    begin_again_as(|_| Some(identity))
+}
+
+/// Discards the Raft log of this instance, which has lost its end: the process restarts with its rows, and asks the
+/// cluster's members for another number in Raft in place of `forgets`. Does not return.
+///
+/// Errors: what keeps the process from it; nothing has changed then.
+pub fn start_without_log(forgets: RaftId, members: BTreeSet<Address>) -> Result<()> {
+    begin_again_as(|old| old.without_log(forgets, members))
+}
+
+/// The identity in this instance's folder. Errors: `NotReady`, `Storage`.
+pub fn identity() -> Result<Identity> {
+    folder()?.identity()?.ok_or_else(|| Error::internal("a running instance has no identity"))
+}
+
+/// Notes that the cluster knows that this instance runs on a backup. Errors: `NotReady`, `Storage`.
+pub fn forget_backup() -> Result<()> {
+    folder()?.set_identity(&Identity { is_backup: false, ..identity()? })
 }
 
 /// Has builds that can not read this format refuse the folder.
@@ -75,7 +94,7 @@ pub fn mark(format: Format) -> Result<()> {
 /// Restarts the process under another identity.
 fn begin_again_as(make: impl FnOnce(&Identity) -> Option<Identity>) -> Result<()> {
     let folder = folder()?;
-    let old = folder.identity()?.ok_or_else(|| Error::internal("an instance without an identity was to restart"))?;
+    let old = identity()?;
     let new = make(&old).ok_or_else(|| Error::internal("an instance that is no member was to restart"))?;
     folder.set_identity(&new)?;
     failpoint::reach("anew.identity_written");

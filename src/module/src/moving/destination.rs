@@ -1,16 +1,16 @@
 //! The side that receives buckets: one fiber a move, which wipes, pulls, stores, has the move finished, and opens.
 
 use super::troubles::{self, Subject};
-use super::{PULL_DOOR, RELEASE_DOOR, delete_rows, intake, my_tenure, view};
+use super::{PULL_DOOR, RELEASE_DOOR, check_tenure, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
-use crate::node::Node;
-use crate::storage;
-use boot::Address;
+use crate::node::{Node, Recipient};
+use crate::storage::{self, holdings};
 use catalog::{Entry, Move, Op, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
 use sharding::moves::{Destination, DestinationCommand, MovePhase, Pull, Pulled, Tenure};
+use sharding::receipts::Receipt;
 use wire::message::{decode, encode};
 
 const CALL_TIMEOUT_MS: u64 = 10_000;
@@ -85,7 +85,7 @@ impl Worker {
     fn carry_out(&self, machine: &mut Destination, command: DestinationCommand) -> Result<Option<DestinationCommand>> {
         match command {
             DestinationCommand::Wipe => {
-                delete_rows(self.node, &self.record, &self.me)?;
+                delete_rows(self.node, &self.record, &self.me, 0)?;
                 failpoint::reach("move.wiped");
                 Ok(machine.wiped())
             }
@@ -93,6 +93,8 @@ impl Worker {
             // `pull` stores what it brings; the machine says so once.
             DestinationCommand::Store { number } => Ok(machine.stored(number)),
             DestinationCommand::ProposeFinish { source, destination } => {
+                check_tenure(self.node, &self.me)?;
+                holdings::record([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
                 failpoint::reach("move.finishing");
                 self.propose(Op::MoveFinish { id: self.record.id, source, destination })
             }
@@ -223,7 +225,7 @@ impl Worker {
         let source = source.ok_or_else(|| {
             Error::new(Code::NoMaster, format!("replicaset \"{}\" has no master just now", self.record.from))
         })?;
-        let address: Address = state.topology.instance(&source)?.address.parse()?;
-        self.node.call(&address, door, args, Deadline::after_ms(CALL_TIMEOUT_MS)).map_err(CallError::for_read)
+        let recipient = Recipient::from(state.topology.instance(&source)?);
+        self.node.call(&recipient, door, args, Deadline::after_ms(CALL_TIMEOUT_MS)).map_err(CallError::for_read)
     }
 }

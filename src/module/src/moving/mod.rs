@@ -17,9 +17,11 @@ pub mod troubles;
 
 use crate::host::{Call, fiber};
 use crate::node::{self, Node};
+use crate::storage::holdings;
 use catalog::{Move, MoveId, State};
-use model::{Code, Error, Result};
+use model::{Code, Epoch, Error, Result};
 use sharding::moves::{MoveView, Tenure};
+use sharding::receipts::Receipt;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -57,12 +59,14 @@ fn check_tenure(node: &Node, tenure: &Tenure) -> Result<()> {
     if lasts { Ok(()) } else { Err(Error::new(Code::Conflict, format!("{tenure} is not the master any more"))) }
 }
 
-/// Deletes all rows of a move's buckets here, while the move and the tenure last.
-fn delete_rows(node: &Node, record: &Move, tenure: &Tenure) -> Result<()> {
+/// Deletes all rows of a move's buckets here, while the move and the tenure last. `epoch` goes into the receipt.
+fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Result<()> {
     let is_wanted = || match node.state().placement.moves.contains_key(&record.id) {
         true => check_tenure(node, tenure),
         false => Err(Error::new(Code::Conflict, "the move is over")),
     };
+    is_wanted()?;
+    holdings::record([(record.buckets, Receipt::Deleted(epoch))])?;
     sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
 }
 

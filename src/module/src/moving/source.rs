@@ -137,6 +137,8 @@ impl Leaving {
         {
             return Err(error.clone());
         }
+        // The destination would serve them empty.
+        self.storage.guard.borrow().check_present(self.record.buckets)?;
         if !self.is_closed() {
             throttle::await_turn(node, Deadline::after_ms(WAIT_MS / 10))?;
         }
@@ -233,7 +235,7 @@ fn delete_copy(node: &'static Node, leaving: &Leaving, me: &Tenure) {
     let work = || -> Result<()> {
         leaving.storage.wait_unread(record.buckets, Deadline::NEVER)?;
         failpoint::reach("move.dropping");
-        DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me))?;
+        DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me, record.epoch))?;
         failpoint::reach("move.dropped");
         // Nothing is borrowed while the proposal waits.
         let commands = leaving.copy.borrow().machine.deleted();

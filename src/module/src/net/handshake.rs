@@ -1,4 +1,5 @@
-//! The beginning of a connection, as its client: greeting, then proof that we know the password.
+//! The beginning of a connection, as its client: greeting, proof that we know the password, and for members the
+//! exchange of identities.
 
 use super::socket::Socket;
 use crate::host::clock::Deadline;
@@ -11,36 +12,78 @@ use wire::scramble::scramble;
 
 const SECRETS_DIFFER: &str =
     "all instances of a cluster need the same cluster_secret; or this is none of its instances";
+/// The handshake has one request under way at a time.
+const SYNC: u64 = 1;
 
-/// Connects to `address` and proves to be `user`. Returns the socket and what was read beyond the handshake.
-///
-/// Errors: `Unreachable`, `Timeout`, and `AccessDenied` when the password is not the server's.
-pub fn connect(address: &str, user: &str, password: &str, deadline: Deadline) -> Result<(Socket, Inbound)> {
-    let socket = Socket::connect(address, deadline)?;
-    let mut inbound = Inbound::default();
-    let name_address = |error: Error| Error { message: format!("{address}: {}", error.message), ..error };
-    authenticate(&socket, &mut inbound, user, password, deadline).map_err(name_address)?;
-    Ok((socket, inbound))
+/// Presents this instance to the other side of a new connection, and checks who that is.
+pub trait Verifier {
+    /// The procedure to call first at `address`, and its arguments.
+    fn introduction(&self, address: &str) -> Result<(&'static str, Vec<u8>)>;
+
+    /// Judges the answer of a server whose greeting named `greeted_as`. Returns the UUID of the instance.
+    ///
+    /// Errors: why the connection must not be used.
+    fn verify(&self, greeted_as: &str, answer: Result<Vec<u8>>) -> Result<String>;
 }
 
-fn authenticate(socket: &Socket, inbound: &mut Inbound, user: &str, password: &str, deadline: Deadline) -> Result<()> {
-    const SYNC: u64 = 1;
-    let salt = socket.read_until(inbound, deadline, |inbound| match inbound.take() {
-        Some(greeting) => greeting::read(&greeting).map(Some),
-        None => Ok(None),
-    })?;
-    let mut request = Vec::with_capacity(64);
-    frame::write_auth(&mut request, SYNC, user, &scramble(password, &salt));
-    socket.write_all(&request, deadline)?;
-    socket.read_until(inbound, deadline, |inbound| {
-        let Some(frame) = inbound.frame()? else { return Ok(None) };
-        match frame.answer()? {
-            Answer::Values(_) if frame.sync == SYNC => Ok(Some(())),
-            Answer::Values(_) => Err(Error::new(Code::Unreachable, "the answer is to a question that was not asked")),
-            Answer::Error(number, text) => Err(match from_wire(number, &text) {
-                refused if refused.code == Code::AccessDenied => refused.with_hint(SECRETS_DIFFER),
-                other => other,
-            }),
+/// A connection whose handshake is done.
+pub struct Opened {
+    pub socket: Socket,
+    /// Bytes that were read beyond the handshake.
+    pub inbound: Inbound,
+    /// The UUID of the instance on the other side; None without a `Verifier`.
+    pub instance: Option<String>,
+}
+
+/// Connects to `address` and proves to be `user`.
+///
+/// Errors: `Unreachable`, `Timeout`; `AccessDenied` when the password is not the server's; those of the verifier.
+pub fn connect(
+    address: &str,
+    (user, password): (&str, &str),
+    verifier: Option<&dyn Verifier>,
+    deadline: Deadline,
+) -> Result<Opened> {
+    let mut opened =
+        Opened { socket: Socket::connect(address, deadline)?, inbound: Inbound::default(), instance: None };
+    let mut shake_hands = || {
+        let greeted_as = opened.authenticate(user, password, deadline)?;
+        let Some(verifier) = verifier else { return Ok(None) };
+        let (procedure, args) = verifier.introduction(address)?;
+        let answer = opened.request(deadline, |out| frame::write_call(out, SYNC, procedure, &args))?;
+        verifier.verify(&greeted_as, answer).map(Some)
+    };
+    let instance =
+        shake_hands().map_err(|error| Error { message: format!("{address}: {}", error.message), ..error })?;
+    Ok(Opened { instance, ..opened })
+}
+
+impl Opened {
+    /// Returns the UUID in the server's greeting.
+    fn authenticate(&mut self, user: &str, password: &str, deadline: Deadline) -> Result<String> {
+        let greeting = self.socket.read_until(&mut self.inbound, deadline, |inbound| Ok(inbound.take()))?;
+        let proof = scramble(password, &greeting::read(&greeting)?);
+        match self.request(deadline, |out| frame::write_auth(out, SYNC, user, &proof))? {
+            Ok(_) => Ok(greeting::instance_uuid(&greeting).to_owned()),
+            Err(refused) if refused.code == Code::AccessDenied => Err(refused.with_hint(SECRETS_DIFFER)),
+            Err(other) => Err(other),
         }
-    })
+    }
+
+    /// Sends one request. The outer error is the network's, the inner one the server's.
+    fn request(&mut self, deadline: Deadline, write: impl FnOnce(&mut Vec<u8>)) -> Result<Result<Vec<u8>>> {
+        let mut request = Vec::with_capacity(256);
+        write(&mut request);
+        self.socket.write_all(&request, deadline)?;
+        self.socket.read_until(&mut self.inbound, deadline, |inbound| {
+            let Some(frame) = inbound.frame()? else { return Ok(None) };
+            match frame.answer()? {
+                Answer::Values(values) if frame.sync == SYNC => Ok(Some(Ok(values.to_vec()))),
+                Answer::Values(_) => {
+                    Err(Error::new(Code::Unreachable, "the answer is to a question that was not asked"))
+                }
+                Answer::Error(number, text) => Ok(Some(Err(from_wire(number, &text)))),
+            }
+        })
+    }
 }

@@ -20,9 +20,10 @@ pub mod protocol;
 mod socket;
 
 pub use error::{CallError, Fate};
+pub use handshake::Verifier;
 pub use link::ARGS_BYTES_MAX;
 pub use mini_server::{MiniServer, Passwords};
-pub use peer::Peer;
+pub use peer::InstancePeer;
 pub use pool::{LinkEvent, Pool};
 pub use socket::{Listener, Socket};
 pub use wire::outbound::Priority;

@@ -1,10 +1,14 @@
 //! Another instance by its address: connected when it is needed, and again after a break, with growing pauses.
+//!
+//! Requests through a `Peer` go to any member of the cluster that runs at the address. Those for one particular instance
+//! go through an `InstancePeer`, which shares the connection.
 
+use super::Priority;
 use super::error::CallError;
+use super::handshake::{self, Opened};
 use super::lifeline::Lifeline;
 use super::link::Link;
 use super::pool::{LinkEvent, Shared};
-use super::{Priority, handshake};
 use crate::host::clock::Deadline;
 use crate::host::fiber::{self, Event};
 use model::{Code, Durability, Error, Result};
@@ -23,7 +27,8 @@ enum State {
         retry_after: Deadline,
         cause: Option<Error>,
     },
-    Connecting,
+    /// With the cause of the last failure.
+    Connecting(Option<Error>),
     Up(Rc<Link>),
     /// Taken out of the pool; never connects again.
     Closed,
@@ -40,6 +45,55 @@ pub struct Peer {
     lifeline: Rc<Lifeline>,
     /// Whether calls do not wait for a connection, as it is not expected to come.
     is_given_up: Cell<bool>,
+    /// The UUID of the instance that the last connection led to; None in a pool that does not verify.
+    instance: RefCell<Option<String>>,
+}
+
+/// A peer whose requests are sent only if the instance with a given UUID runs at its address.
+pub struct InstancePeer {
+    peer: Rc<Peer>,
+    uuid: String,
+}
+
+impl InstancePeer {
+    pub fn uuid(&self) -> &str {
+        &self.uuid
+    }
+
+    /// As `Peer::call`.
+    pub fn call(
+        &self,
+        procedure: &str,
+        args: &[u8],
+        priority: Priority,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, CallError> {
+        self.link(deadline)?.call(procedure, args, priority, deadline)
+    }
+
+    /// Sends one operation in the batch that its durability has in this loop turn; returns the object that
+    /// `picodata.peer.batch` returned for it.
+    pub fn operate(&self, operation: &[u8], durability: Durability, deadline: Deadline) -> Result<Vec<u8>, CallError> {
+        self.link(deadline)?.operate(operation, durability, deadline)
+    }
+
+    /// Whether an operation of this size reaches the instance.
+    ///
+    /// Errors: `LimitExceeded` when it does not, and what keeps this from being known.
+    pub fn check_size(&self, bytes: usize, deadline: Deadline) -> Result<(), CallError> {
+        self.link(deadline)?.check_size(bytes, deadline)
+    }
+
+    fn link(&self, deadline: Deadline) -> Result<Rc<Link>, CallError> {
+        let link = self.peer.link(deadline)?;
+        if self.peer.instance.borrow().as_ref().is_none_or(|there| *there == self.uuid) {
+            return Ok(link);
+        }
+        // As in `Peer::link`: a caller that tries again at once must not keep the event loop from running.
+        fiber::sleep_zero();
+        let message = format!("another instance than the one in the catalog runs at {}", self.peer.address);
+        Err(CallError::not_sent(Error::new(Code::Unreachable, message)))
+    }
 }
 
 impl Peer {
@@ -53,7 +107,21 @@ impl Peer {
             was_closed: Cell::new(false),
             lifeline: Lifeline::new(address)?,
             is_given_up: Cell::new(false),
+            instance: RefCell::new(None),
         }))
+    }
+
+    /// This peer as the instance with the given UUID.
+    pub fn expecting(self: Rc<Self>, uuid: &str) -> InstancePeer {
+        InstancePeer { peer: self, uuid: uuid.to_owned() }
+    }
+
+    /// The UUID of the instance that runs at the address; None in a pool that does not verify. Connects first when
+    /// needed.
+    ///
+    /// Errors: why there is no connection.
+    pub fn identify(self: &Rc<Self>, deadline: Deadline) -> Result<Option<String>, CallError> {
+        self.link(deadline).map(|_| self.instance.borrow().clone())
     }
 
     /// Whether the last connection that stood was closed or reset by the other side, and there was none since. A
@@ -85,24 +153,6 @@ impl Peer {
         self.link(deadline)?.call(procedure, args, priority, deadline)
     }
 
-    /// Sends one operation in the batch that its durability has in this loop turn; returns the object that
-    /// `picodata.peer.batch` returned for it.
-    pub fn operate(
-        self: &Rc<Self>,
-        operation: &[u8],
-        durability: Durability,
-        deadline: Deadline,
-    ) -> Result<Vec<u8>, CallError> {
-        self.link(deadline)?.operate(operation, durability, deadline)
-    }
-
-    /// Whether an operation of this size reaches the instance.
-    ///
-    /// Errors: `LimitExceeded` when it does not, and what keeps this from being known.
-    pub fn check_size(self: &Rc<Self>, bytes: usize, deadline: Deadline) -> Result<(), CallError> {
-        self.link(deadline)?.check_size(bytes, deadline)
-    }
-
     /// Whether the instance reads what this protocol brought.
     ///
     /// Errors: what keeps this from being known.
@@ -125,7 +175,7 @@ impl Peer {
         }
         let is_down = matches!(&*self.state.borrow(), State::Down { .. });
         if is_down {
-            self.state.replace(State::Connecting);
+            self.state.replace(State::Connecting(self.failure()));
             let peer = Rc::clone(self);
             if let Err(error) = fiber::spawn("pico_connect", move || peer.run_attempt()) {
                 self.went_down(&error);
@@ -156,7 +206,7 @@ impl Peer {
         if let Ok(link) = self.link_now() {
             return Ok(link);
         }
-        while matches!(&*self.state.borrow(), State::Connecting) && !self.is_given_up.get() {
+        while matches!(&*self.state.borrow(), State::Connecting(_)) && !self.is_given_up.get() {
             let parked = self.settled.wait(deadline);
             parked.or_error(&format!("a connection to {}", self.address)).map_err(CallError::not_sent)?;
         }
@@ -171,7 +221,7 @@ impl Peer {
     /// Why the last attempt to connect failed; None while there is a connection, or none was tried.
     pub fn failure(&self) -> Option<Error> {
         match &*self.state.borrow() {
-            State::Down { cause, .. } => cause.clone(),
+            State::Down { cause, .. } | State::Connecting(cause) => cause.clone(),
             _ => None,
         }
     }
@@ -208,8 +258,10 @@ impl Peer {
 
     fn attempt(self: &Rc<Self>) -> Result<Rc<Link>> {
         let deadline = Deadline::after_ms(CONNECT_TIMEOUT_MS);
-        let (user, password) = (&self.shared.user, &self.shared.password);
-        let (socket, inbound) = handshake::connect(&self.address, user, password, deadline)?;
+        let Shared { user, password, verifier, .. } = &*self.shared;
+        let Opened { socket, inbound, instance } =
+            handshake::connect(&self.address, (user, password), verifier.as_deref(), deadline)?;
+        self.instance.replace(instance);
         let peer = Rc::downgrade(self);
         Link::start(&self.address, socket, inbound, &self.shared.expiry, move |cause| {
             if let Some(peer) = peer.upgrade() {

@@ -1,6 +1,7 @@
 //! All peers of this instance, by address, and the listeners that are told when a connection comes or goes.
 
 use super::expiry::Expiry;
+use super::handshake::Verifier;
 use super::peer::Peer;
 use crate::host::guard;
 use model::Result;
@@ -26,6 +27,7 @@ pub type Listener = Rc<dyn Fn(&str, LinkEvent)>;
 pub(super) struct Shared {
     pub user: String,
     pub password: String,
+    pub verifier: Option<Box<dyn Verifier>>,
     pub expiry: Rc<Expiry>,
     listeners: RefCell<Vec<Listener>>,
 }
@@ -49,11 +51,18 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// A pool that authenticates everywhere as `user`. Works before `box.cfg`.
+    /// A pool that authenticates everywhere as `user`, for requests that name the cluster themselves. Works before
+    /// `box.cfg`.
     pub fn new(user: &str, password: &str) -> Result<Rc<Pool>> {
+        Self::with_verifier(user, password, None)
+    }
+
+    /// The same; a connection is used only after `verifier` has accepted it.
+    pub fn with_verifier(user: &str, password: &str, verifier: Option<Box<dyn Verifier>>) -> Result<Rc<Pool>> {
         let shared = Shared {
             user: user.to_owned(),
             password: password.to_owned(),
+            verifier,
             expiry: Expiry::start()?,
             listeners: RefCell::default(),
         };

@@ -42,7 +42,7 @@ pub fn tell(node: &'static Node, members: &BTreeSet<Address>) {
 fn tell_one(node: &Node, member: &Address) {
     let args = args(&node.config.advertise.to_string(), false, Some(node.me.raft_id));
     let give_up = Deadline::after(GIVE_UP_AFTER);
-    while let Err(error) = node.call(member, AWAKE_DOOR, &args, Deadline::after_ms(TIMEOUT_MS)) {
+    while let Err(error) = node.call_any(member, AWAKE_DOOR, &args, Deadline::after_ms(TIMEOUT_MS)) {
         let error = CallError::for_read(error);
         if node.raft.leader().is_some() || give_up.has_passed() {
             log::debug!("{member} was not told of this start: {error}");

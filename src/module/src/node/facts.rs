@@ -37,6 +37,8 @@ pub struct Facts {
     pub fenced: RefCell<Option<(u64, Kept)>>,
     /// Until when it counts as a replica that has no memory for its master's rows.
     pub lacks_memory_until: Cell<Deadline>,
+    /// How many of the buckets that it owns as a master are not in its data.
+    pub missing_buckets: Cell<u32>,
     /// Fires when any of these facts changed.
     pub changed: Event,
 }
@@ -54,6 +56,7 @@ impl Facts {
             inspection: RefCell::new(None),
             fenced: RefCell::new(None),
             lacks_memory_until: Cell::new(Deadline::after_ms(0)),
+            missing_buckets: Cell::new(0),
             changed: Event::new()?,
         })
     }

@@ -4,6 +4,7 @@
 
 pub mod awake;
 mod facts;
+pub mod identity;
 pub mod names;
 pub mod progress;
 pub mod propose;
@@ -14,12 +15,13 @@ pub mod silence;
 pub mod table_exists;
 
 use crate::host::{Deadline, Due, Event, Exclusive, door};
-use crate::net::{CallError, Pool, Priority};
+use crate::net::{CallError, InstancePeer, Pool, Priority};
 use crate::node::raft::{Published, Runtime};
 use crate::node::silence::Silence;
-use boot::{Address, Config};
+use boot::{Address, Config, Member};
 use catalog::{Entry, Instance, InstanceState, Op, State};
 pub use facts::{Facts, Inspection};
+pub use identity::Recipient;
 use model::{Code, Error, InstanceName, RaftId, Result};
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
@@ -35,6 +37,14 @@ pub struct Me {
     pub uuid: String,
     pub cluster_id: String,
     pub replicaset_uuid: String,
+}
+
+impl Me {
+    /// The identity that this instance presents to others.
+    pub fn member(&self) -> Member {
+        let Self { name, raft_id, uuid, cluster_id, .. } = self.clone();
+        Member { cluster_id, name: name.0, uuid, raft_id }
+    }
 }
 
 pub struct Node {
@@ -156,8 +166,27 @@ impl Node {
         self.catalog.changed.wait_until(deadline, what, || holds(&self.state()))
     }
 
-    /// Calls a function of the instance at an address.
-    pub fn call(&self, address: &Address, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
+    /// The connection to an instance. Errors: `NoSuchInstance`.
+    pub fn peer(&self, name: &InstanceName) -> Result<InstancePeer> {
+        let state = self.state();
+        let instance = state.topology.instance(name)?;
+        Ok(self.pool.peer(&instance.address)?.expecting(&instance.uuid))
+    }
+
+    /// Calls a function of an instance, and of no other that has taken its address.
+    pub fn call(&self, to: &Recipient, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
+        let peer = self.pool.peer(&to.address).map_err(CallError::not_sent)?;
+        peer.expecting(&to.uuid).call(door, args, Priority::Normal, deadline)
+    }
+
+    /// Calls a function of whichever member runs at an address: the catalog here may be too old to know it.
+    pub fn call_any(
+        &self,
+        address: &Address,
+        door: &str,
+        args: &[u8],
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, CallError> {
         call(&self.pool, address, door, args, deadline)
     }
 
@@ -172,8 +201,7 @@ impl Node {
             let door = door::find(door).ok_or_else(|| door::not_open(door))?;
             return door.run(args);
         }
-        let address: Address = self.state().topology.instance(name)?.address.parse()?;
-        self.call(&address, door, args, deadline).map_err(CallError::for_read)
+        self.peer(name)?.call(door, args, Priority::Normal, deadline).map_err(CallError::for_read)
     }
 
     /// Waits until this instance has applied everything that was committed before the call.

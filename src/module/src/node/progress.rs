@@ -5,7 +5,7 @@
 //! all.
 
 use crate::host::clock;
-use crate::local::{format, full};
+use crate::local::{format, full, memory};
 use crate::node::{Inspection, Node};
 use model::{Format, InstanceName, Result};
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,12 @@ pub struct Progress {
     /// Its `memtx_memory`.
     #[serde(default)]
     pub memory_bytes: Option<u64>,
+    /// Whether it has no memory for writes as a master, or for its master's rows.
+    #[serde(default)]
+    pub lacks_memory: bool,
+    /// How many of the buckets that it owns as a master are not in its data.
+    #[serde(default)]
+    pub missing_buckets: u32,
 }
 
 /// What runs on an instance.
@@ -63,6 +69,11 @@ pub struct Lag {
     pub build: Option<Build>,
     #[serde(default)]
     pub schema: Option<Inspection>,
+    /// As in `Progress`.
+    #[serde(default)]
+    pub lacks_memory: bool,
+    #[serde(default)]
+    pub missing_buckets: u32,
 }
 
 impl Lag {
@@ -103,9 +114,10 @@ pub fn lag(node: &Node, name: &InstanceName) -> Lag {
         let build = told.build.clone().or_else(|| told.entries.map(|_| Build::own()));
         return Lag { build, ..told };
     }
-    let Progress { applied, error, build, schema, .. } = progress(node);
+    let Progress { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
     let known = || node.raft.status().commit.saturating_sub(applied);
-    Lag { entries: told.map_or_else(|| Some(known()), |told| told.entries), error, build, schema }
+    let entries = told.map_or_else(|| Some(known()), |told| told.entries);
+    Lag { entries, error, build, schema, lacks_memory, missing_buckets }
 }
 
 /// How this instance stands.
@@ -115,6 +127,8 @@ pub fn progress(node: &Node) -> Progress {
         error: error(node),
         full: full::is_full(),
         memory_bytes: Some(node.config.memtx_memory_bytes),
+        lacks_memory: memory::is_full() || !node.facts.lacks_memory_until.get().has_passed(),
+        missing_buckets: node.facts.missing_buckets.get(),
         build: Some(Build::own()),
         schema: node.facts.inspection.borrow().clone(),
     }
@@ -167,7 +181,8 @@ impl Heard {
             || format!("it has got none of the entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
         let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stands_still));
-        Lag { entries: Some(self.entries), error, build: None, schema: self.progress.schema.clone() }
+        let Progress { schema, lacks_memory, missing_buckets, .. } = self.progress.clone();
+        Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets }
     }
 
     pub fn build(&self) -> Option<&Build> {

@@ -168,7 +168,7 @@ fn ask(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> Resu
     write_array_len(&mut args, 2);
     write_bin(&mut args, entry);
     write_double(&mut args, deadline.left_s());
-    match node.call(address, DOOR, &args, deadline) {
+    match node.call_any(address, DOOR, &args, deadline) {
         Ok(answer) => decode(Reader::new(&answer).bin()?),
         Err(failure) if failure.fate == Fate::NotSent => Err(Error { code: Code::NoLeader, ..failure.error }),
         Err(failure) => Err(failure.for_write()),

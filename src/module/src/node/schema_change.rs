@@ -4,8 +4,7 @@
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
-use crate::node::{self, Node};
-use boot::Address;
+use crate::node::{self, Node, Recipient};
 use catalog::{Instance, Op, SchemaId, Setting};
 use model::msgpack::{Reader, write_array_len, write_double, write_uint};
 use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
@@ -177,12 +176,12 @@ pub fn ask(node: &Node, name: &InstanceName, index: u64, deadline: Deadline) -> 
 }
 
 fn ask_at(node: &Node, name: &InstanceName, door: &str, index: u64, deadline: Deadline) -> Result<()> {
-    let address: Address = node.state().topology.instance(name)?.address.parse()?;
+    let recipient = Recipient::from(node.state().topology.instance(name)?);
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
     write_uint(&mut args, index);
     write_double(&mut args, deadline.left_s() * WAITED_SHARE);
-    node.call(&address, door, &args, deadline).map(drop).map_err(CallError::for_read)
+    node.call(&recipient, door, &args, deadline).map(drop).map_err(CallError::for_read)
 }
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.

@@ -54,6 +54,9 @@ impl Plan {
             Some(relocation) => outlook.moves.push(rest_of(node, &after, relocation, &outlook.work, deadline)),
             None => {}
         }
+        warnings.extend(outlook.overflow.iter().map(|(name, bytes)| {
+            format!("warning: {} will stay on {name}: the others have no memory left for moves", mib(*bytes))
+        }));
         let bound = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|bound| *bound > 0);
         let speed = measured.unwrap_or(BYTES_PER_S).min(bound.unwrap_or(u64::MAX));
         let bytes: u64 = outlook.moves.iter().map(|shipment| shipment.bytes).sum();

@@ -8,9 +8,9 @@ use super::{Sql, moments, schema};
 use crate::bridge;
 use crate::host::{Call, Deadline, fiber, inbox};
 use crate::net::CallError;
-use crate::node;
+use crate::node::{self, Recipient};
+use crate::router;
 use async_trait::async_trait;
-use boot::Address;
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_str, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
@@ -121,19 +121,20 @@ fn only_key(key: &Key) -> Vec<u8> {
     args
 }
 
-pub(super) fn master_of(replicaset: &ReplicasetName) -> Result<Address> {
+pub(super) fn master_of(replicaset: &ReplicasetName) -> Result<Recipient> {
+    router::outage::check(replicaset)?;
     let state = node::get()?.state();
     let record = state.topology.replicaset(replicaset)?;
     let master = record
         .master
         .as_ref()
         .ok_or_else(|| Error::new(Code::NoMaster, format!("replicaset \"{replicaset}\" has no master just now")))?;
-    state.topology.instance(master)?.address.parse()
+    state.topology.instance(master).map(Recipient::from)
 }
 
 /// The frames of a fragment that runs elsewhere.
 struct RemoteFrames {
-    address: Address,
+    address: Recipient,
     deadline: Instant,
     key: Key,
     /// Whether the storage keeps nothing of the fragment any more.
@@ -162,7 +163,7 @@ impl RemoteFrames {
 
 /// The router that asked is ready: a storage that is not, because it has just come up, is one that can not be reached
 /// yet.
-fn not_answered(address: &Address, error: CallError) -> Error {
+fn not_answered(address: &Recipient, error: CallError) -> Error {
     let error = error.for_read();
     match error.code {
         Code::NotReady => Error::new(Code::Unreachable, format!("{address} is starting: {}", error.message)),

@@ -10,9 +10,8 @@ use crate::bridge::threads;
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, session};
 use crate::net::CallError;
-use crate::node::{self, Node};
+use crate::node::{self, Node, Recipient};
 use crate::storage::columns;
-use boot::Address;
 use catalog::InstanceState;
 use futures::future::{AbortHandle, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bool, write_double, write_map_len, write_str, write_uint};
@@ -160,13 +159,13 @@ pub(super) fn ask_all(of: Option<u32>) -> Result<Vec<Answer>> {
             tasks.push(Box::new(move || (name, list(node, of))));
             continue;
         }
-        let address: Address = instance.address.parse()?;
+        let recipient = Recipient::from(instance);
         tasks.push(Box::new(move || {
             let deadline = Deadline::after_ms(LIST_TIMEOUT_MS);
             let mut args = Vec::with_capacity(8);
             write_array_len(&mut args, usize::from(of.is_some()));
             of.iter().for_each(|user| write_uint(&mut args, (*user).into()));
-            let answer = node.call(&address, LIST_DOOR, &args, deadline).map_err(CallError::for_read);
+            let answer = node.call(&recipient, LIST_DOOR, &args, deadline).map_err(CallError::for_read);
             (name, answer)
         }));
     }
@@ -245,13 +244,13 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
     let was_running = if instance == node.me.name.as_str() {
         cancel(number, of)
     } else {
-        let address: Address = node.state().topology.instance(&instance.into())?.address.parse()?;
+        let recipient = Recipient::from(node.state().topology.instance(&instance.into())?);
         let mut args = Vec::new();
         write_array_len(&mut args, 1 + usize::from(of.is_some()));
         write_uint(&mut args, number);
         of.iter().for_each(|user| write_uint(&mut args, (*user).into()));
         let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
-        let answer = node.call(&address, CANCEL_DOOR, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&recipient, CANCEL_DOOR, &args, deadline).map_err(CallError::for_read)?;
         Reader::new(&answer).bool()?
     };
     reply(call, was_running)

@@ -163,7 +163,7 @@ fn send(node: &Node, to: impl Fn() -> Result<InstanceName>, request: &[u8], dead
     router::get()?.patiently(deadline, true, || match to().map_err(Failure::NotSent)? {
         here if here == node.me.name => answer(request).map_err(|error| Failure::Refused(error, 0)),
         other => {
-            let peer = node.state().topology.instance(&other).and_then(|other| node.pool.peer(&other.address));
+            let peer = node.peer(&other);
             peer::call(&peer.map_err(Failure::NotSent)?, DOOR, request, deadline)
         }
     })

@@ -1,6 +1,6 @@
 //! One operation on its way to the master of its bucket, tried until it is answered or its time is over.
 
-use super::{Master, Router, TableRoute, Target, peer};
+use super::{Master, Router, TableRoute, Target, outage, peer};
 use crate::host::Deadline;
 use crate::node;
 use crate::storage;
@@ -129,10 +129,9 @@ pub(super) fn operate_at(
     durability: Durability,
     deadline: Deadline,
 ) -> Result<Vec<u8>, Failure> {
-    match &target.master {
-        None => Err(no_master(target)),
-        Some(Master::Here) => Ok(storage::get().map_err(Failure::NotSent)?.run_one(operation)),
-        Some(Master::At(peer)) => peer::operate(peer, operation, durability, deadline),
+    match master_of(target)? {
+        Master::Here => Ok(storage::get().map_err(Failure::NotSent)?.run_one(operation)),
+        Master::At(peer) => peer::operate(peer, operation, durability, deadline),
     }
 }
 
@@ -141,10 +140,12 @@ pub fn has_no_leader() -> bool {
     node::get().is_ok_and(|node| node.raft.leader_by().has_passed())
 }
 
-/// The failure of an attempt that finds no master.
-pub(super) fn no_master(target: &Target) -> Failure {
-    let message = format!("replicaset {} has no master just now", target.replicaset);
-    Failure::Refused(Error::new(Code::NoMaster, message), 0)
+/// The master that an attempt goes to. Errors: that there is none.
+#[inline]
+pub(super) fn master_of(target: &Target) -> Result<&Master, Failure> {
+    let missing = || Error::new(Code::NoMaster, format!("replicaset {} has no master just now", target.replicaset));
+    let master = outage::check(&target.replicaset).and_then(|()| target.master.as_ref().ok_or_else(missing));
+    master.map_err(|error| Failure::Refused(error, 0))
 }
 
 /// A function that runs on the master of some bucket.
@@ -194,10 +195,9 @@ impl Router {
 
 impl Remote {
     fn run(&self, target: &Target, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
-        match &target.master {
-            None => Err(no_master(target)),
-            Some(Master::Here) => (self.here)(args).map_err(|error| Failure::Refused(error, 0)),
-            Some(Master::At(peer)) => peer::call(peer, self.door, args, deadline),
+        match master_of(target)? {
+            Master::Here => (self.here)(args).map_err(|error| Failure::Refused(error, 0)),
+            Master::At(peer) => peer::call(peer, self.door, args, deadline),
         }
     }
 }

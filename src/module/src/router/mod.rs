@@ -7,6 +7,7 @@
 pub mod changes;
 pub mod execute;
 pub mod global;
+pub mod outage;
 pub mod peer;
 pub mod rows;
 pub mod scatter;
@@ -18,7 +19,7 @@ pub mod tasks;
 pub mod transaction;
 
 use crate::host::{Deadline, Event};
-use crate::net::{Peer, Pool};
+use crate::net::{InstancePeer, Pool};
 use crate::storage::{self, TableSet};
 use catalog::State;
 use crud::{Layout, RowWriter};
@@ -41,7 +42,7 @@ pub struct Target {
 pub enum Master {
     /// This instance.
     Here,
-    At(Rc<Peer>),
+    At(InstancePeer),
 }
 
 /// The buckets of a tier and who owns them.
@@ -192,7 +193,7 @@ impl Ways<'_> {
             return Ok(Some(Master::Here));
         }
         let Some(instance) = state.topology.instances.get(name) else { return Ok(None) };
-        Ok(Some(Master::At(self.pool.peer(&instance.address)?)))
+        Ok(Some(Master::At(self.pool.peer(&instance.address)?.expecting(&instance.uuid))))
     }
 }
 
@@ -266,6 +267,10 @@ pub fn get() -> Result<&'static Router> {
 pub fn install(state: &State, me: &InstanceName, is_writable: bool, pool: &Pool) -> Result<()> {
     let storage = storage::get()?;
     storage.install(state, me, is_writable);
+    if let Ok(node) = crate::node::get() {
+        node.facts.missing_buckets.set(storage.missing_count());
+    }
+    outage::on_change(state);
     let router = get()?;
     let snapshot = Snapshot::new(state, &Ways { me, pool }, &storage.tables(), &router.snapshot())?;
     *router.snapshot.borrow_mut() = Rc::new(snapshot);

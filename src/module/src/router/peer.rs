@@ -2,16 +2,15 @@
 
 use super::stopping;
 use crate::host::Deadline;
-use crate::net::{CallError, Fate, Peer, Priority};
+use crate::net::{CallError, Fate, InstancePeer, Priority};
 use crud::retry::Failure;
 use model::Durability;
-use std::rc::Rc;
 
 /// Sends an operation with the batch that its table's durability has in this loop turn, and waits for its answer.
 ///
 /// Errors: what the network says. That the storage refused is in the answer.
 pub fn operate(
-    peer: &Rc<Peer>,
+    peer: &InstancePeer,
     operation: &[u8],
     durability: Durability,
     deadline: Deadline,
@@ -23,7 +22,7 @@ pub fn operate(
 /// Calls a function of another instance.
 ///
 /// Errors: what the function raises, as `Refused`, and what the network says.
-pub fn call(peer: &Rc<Peer>, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+pub fn call(peer: &InstancePeer, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
     stopping::check(peer).map_err(Failure::NotSent)?;
     peer.call(door, args, Priority::Normal, deadline).map_err(failure)
 }

@@ -1,6 +1,6 @@
 //! Requests that touch many buckets: grouped by the replicaset that owns them, side by side, put together again.
 
-use super::execute::{no_master, operate_at};
+use super::execute::{master_of, operate_at};
 use super::{Master, Router, TableRoute, Target, peer};
 use crate::host::Deadline;
 use crate::host::side_by_side::{self, Task};
@@ -258,13 +258,12 @@ fn select_at(
     count_only: bool,
     deadline: Deadline,
 ) -> Result<Found, Failure> {
-    let peer = match &target.master {
-        None => return Err(no_master(target)),
-        Some(Master::Here) => {
+    let peer = match master_of(target)? {
+        Master::Here => {
             let found = storage::get().and_then(|storage| storage.select(layout, selection, ranges, count_only));
             return found.map_err(|error| Failure::Refused(error, 0));
         }
-        Some(Master::At(peer)) => peer,
+        Master::At(peer) => peer,
     };
     let mut args = Vec::new();
     let names_version = node::get().is_ok_and(|node| node.state().format >= BATCHES);

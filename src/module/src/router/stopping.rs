@@ -9,11 +9,10 @@
 
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, fiber};
-use crate::net::Peer;
+use crate::net::InstancePeer;
 use crate::node::{self, Node};
 use model::{Code, Error, InstanceName, Result};
 use std::cell::RefCell;
-use std::rc::{Rc, Weak};
 use wire::message::{decode, encode};
 
 pub const DOOR: &str = "picodata.peer.stopping";
@@ -22,7 +21,7 @@ const FIBERS_MAX: usize = 64;
 const ECHO_MS: u64 = 1_000;
 
 struct Stopping {
-    peer: Weak<Peer>,
+    uuid: String,
     name: InstanceName,
     incarnation: u64,
 }
@@ -32,9 +31,9 @@ thread_local! {
 }
 
 /// Errors: `NotReady` when the process at the other end has said that it stops.
-pub fn check(peer: &Rc<Peer>) -> Result<()> {
+pub fn check(peer: &InstancePeer) -> Result<()> {
     STOPPING.with_borrow_mut(|all| {
-        let Some(at) = all.iter().position(|one| one.peer.as_ptr() == Rc::as_ptr(peer)) else { return Ok(()) };
+        let Some(at) = all.iter().position(|one| one.uuid == peer.uuid()) else { return Ok(()) };
         let Stopping { name, incarnation, .. } = &all[at];
         // Once it is offline, or has restarted, the catalog says all there is to know.
         if node::get()?.state().topology.is_alive(name, *incarnation) {
@@ -76,10 +75,10 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     if name == node.me.name {
         return Ok(());
     }
-    let peer = node.pool.peer(&node.state().topology.instance(&name)?.address)?;
+    let uuid = node.state().topology.instance(&name)?.uuid.clone();
     STOPPING.with_borrow_mut(|all| {
-        all.retain(|one| one.name != name && one.peer.strong_count() > 0);
-        all.push(Stopping { peer: Rc::downgrade(&peer), name: name.clone(), incarnation });
+        all.retain(|one| one.name != name);
+        all.push(Stopping { uuid, name: name.clone(), incarnation });
     });
     // Operations of this turn leave as a batch at its end.
     fiber::sleep_zero();

@@ -1,7 +1,7 @@
 //! Requests about tasks on their way to the masters of their buckets. What one loop turn has for a master travels in
 //! parcels, each of which is one call and one transaction there.
 
-use super::execute::no_master;
+use super::execute::master_of;
 use super::{Master, Router, TableRoute, Target, peer};
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Deadline, Event, door, fiber};
@@ -92,13 +92,12 @@ impl Parcel {
 
 /// Calls an RPC of a replicaset's master, which may be this instance.
 pub fn call_master(target: &Target, name: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
-    match &target.master {
-        None => Err(no_master(target)),
-        Some(Master::Here) => {
+    match master_of(target)? {
+        Master::Here => {
             let door = door::find(name).ok_or_else(|| Failure::NotSent(door::not_open(name)))?;
             door.run(args).map_err(|error| Failure::Refused(error, 0))
         }
-        Some(Master::At(peer)) => peer::call(peer, name, args, deadline),
+        Master::At(peer) => peer::call(peer, name, args, deadline),
     }
 }
 

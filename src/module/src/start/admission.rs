@@ -2,10 +2,10 @@
 
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
-use crate::node::{self, Node};
+use crate::node::{self, Node, identity};
 use crate::replication::history;
-use crate::start::JOIN_DOOR;
 use crate::start::join::{JoinAnswer, JoinRequest};
+use crate::start::{JOIN_DOOR, second_cluster};
 use boot::discovery::check_cluster;
 use boot::{Address, Answer, Hello};
 use catalog::{Newcomer, Op, Setting, State};
@@ -18,10 +18,19 @@ use wire::message::{decode, encode};
 /// Below what the newcomer itself waits, so that it hears why.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// `picodata.peer.discover`: this instance is a member.
+/// `picodata.peer.discover`: this instance is a member. The caller is another one, or looks for a cluster.
 pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
-    let node = node::get()?;
     let hello: Hello = decode(argument(call.args())?)?;
+    if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_exchanged()) {
+        let answer = identity::accept(&hello, &introduction.caller).inspect_err(|error| {
+            if error.code == Code::ForeignCluster {
+                second_cluster::give_up_if_unused(&hello);
+            }
+        })?;
+        identity::mark_accepted();
+        return reply(call, &encode(&answer)?);
+    }
+    let node = node::get()?;
     check_cluster(&node.config.cluster, &hello.cluster)?;
     let state = node.state();
     let members: BTreeSet<Address> = state
@@ -33,7 +42,9 @@ pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
         .collect();
     // A member that does not know the cluster yet has not been let in itself.
     let answer = match state.cluster {
-        Some(_) if !members.is_empty() => Answer::Member { cluster_id: node.me.cluster_id.clone(), members },
+        Some(_) if !members.is_empty() => {
+            Answer::Member { cluster_id: node.me.cluster_id.clone(), members, name: Some(node.config.name.clone()) }
+        }
         _ => Answer::Bootstrapping,
     };
     reply(call, &encode(&answer)?)
@@ -45,10 +56,7 @@ pub fn serve_join(call: &mut Call<'_>) -> Result<()> {
     let bytes = argument(call.args())?.to_vec();
     let request: JoinRequest = decode(&bytes)?;
     check_cluster(&node.config.cluster, &request.cluster)?;
-    if request.cluster_id != node.me.cluster_id {
-        let message = format!("this cluster has the id {}, not {}", node.me.cluster_id, request.cluster_id);
-        return Err(Error::new(Code::ForeignCluster, message));
-    }
+    node.me.member().check_cluster_id(&request.cluster_id)?;
     let deadline = Deadline::after(TIMEOUT);
     let answer = match node.raft.leader() {
         Some(leader) if leader != node.me.raft_id => forward(node, &node.address_of(leader)?, &bytes, deadline)?,
@@ -62,7 +70,7 @@ fn forward(node: &Node, leader: &Address, request: &[u8], deadline: Deadline) ->
     let mut args = Vec::with_capacity(request.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, request);
-    let answer = node.call(leader, JOIN_DOOR, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node.call_any(leader, JOIN_DOOR, &args, deadline).map_err(CallError::for_read)?;
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 

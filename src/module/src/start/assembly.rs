@@ -10,12 +10,12 @@ use crate::host::{Due, Event, Exclusive, clock, guard, inbox};
 use crate::local::format;
 use crate::mastership;
 use crate::moving;
-use crate::net::{LinkEvent, Pool, SERVICE_USER};
+use crate::net::LinkEvent;
 use crate::node::raft::messages;
 use crate::node::raft::snapshot::RowsAt;
 use crate::node::raft::{Machine, Published, Runtime, disk, machine, watch};
 use crate::node::silence::{self, Silence};
-use crate::node::{self, Facts, Me, Node};
+use crate::node::{self, Facts, Me, Node, identity};
 use crate::query;
 use crate::replication::acks;
 use crate::replication::history;
@@ -37,7 +37,7 @@ use std::sync::Arc;
 /// is the term of the master that it was copied from, once.
 pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
     inbox::start()?;
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let pool = identity::pool(&config, me.member())?;
     let log = restore_log(&me, bootstrap)?;
     let (state, snapshot_index) = machine::restore(&log)?;
     standing::check(&config, &me, &state)?;
@@ -82,7 +82,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     inspector::start(node)?;
     logins::start(node)?;
     history::start(node)?;
-    watch::start(node);
+    watch::start(node)?;
     moving::meter::start(node)?;
     governor::start(node)?;
     tasks::start(node)?;

@@ -11,6 +11,8 @@ use crate::host::{Deadline, Event, fiber};
 use crate::local::format;
 use crate::net::{CallError, MiniServer, Pool, SERVICE_USER};
 use crate::node;
+use crate::node::identity::DISCOVER_DOOR;
+use boot::discovery::address_in_use;
 use boot::identity::Stage;
 use boot::{Address, Answer, Config, Decision, Discovery, Hello, Identity};
 use model::msgpack::{Reader, write_array_len, write_bin};
@@ -21,7 +23,6 @@ use std::rc::Rc;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-pub const DISCOVER_DOOR: &str = "picodata.peer.discover";
 pub const JOIN_DOOR: &str = "picodata.peer.join";
 
 /// How long one question may take.
@@ -31,6 +32,11 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Peers that can not be reached yet are asked again after this; nothing tells us when they come up.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long a process that has heard of no other listens before it founds a cluster. If it has lost its data folder,
+/// the members of its cluster connect within this time (`governor::observer`, `node::raft::watch`).
+const LISTEN_ALONE: Duration = Duration::from_millis(300);
+/// How long a start waits for an answer at its own `advertise`, which a NAT may never give.
+const ADVERTISE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Peers that a message names at most.
 const NAMED_MAX: usize = 5;
 
@@ -44,18 +50,40 @@ pub enum Found {
     },
 }
 
+/// Checks, before this process listens, that no other instance runs at its `advertise`.
+///
+/// Errors: `Config`.
+pub fn check_advertise(config: &Config) -> Result<()> {
+    if config.advertise == config.listen {
+        // Then it could not listen.
+        return Ok(());
+    }
+    let hello = encode(&Discovery::new(&config.cluster, &config.name, config.advertise.clone(), []).hello())?;
+    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
+    let answer = ask(&pool, &config.advertise, DISCOVER_DOOR, &hello, Deadline::after(ADVERTISE_TIMEOUT));
+    pool.close();
+    match answer.and_then(|bytes| decode::<Answer>(&bytes)) {
+        Ok(Answer::Member { name, .. }) => Err(address_in_use(&config.advertise, name.as_deref())),
+        Ok(_) => Err(address_in_use(&config.advertise, None)),
+        Err(error) if error.code == Code::ForeignCluster => Err(address_in_use(&config.advertise, None)),
+        Err(error) if error.code == Code::Config => Err(error),
+        Err(_) => Ok(()),
+    }
+}
+
 /// Searches until the cluster is found or `join_timeout` passes.
 ///
 /// Errors: `ForeignCluster`, `NameTaken` and others that trying again can not help; `Timeout`.
 pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
-    let discovery =
-        Discovery::new(&config.cluster, &config.name, config.advertise.clone(), config.peers.iter().cloned());
+    let peers = config.peers.iter().chain(&identity.called_by).cloned();
+    let discovery = Discovery::new(&config.cluster, &config.name, config.advertise.clone(), peers);
     let search = Rc::new(Search {
         discovery: RefCell::new(discovery),
         silent: RefCell::default(),
         refusal: RefCell::default(),
         heard: Event::new()?,
+        replaces: config.replaces.clone(),
     });
     let server = {
         let (search, asked) = (Rc::clone(&search), Rc::clone(&search));
@@ -64,9 +92,14 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
     };
     let deadline = join_deadline(config);
     let waiting = Waiting::new();
+    let alone_until = Deadline::after(LISTEN_ALONE).min(deadline);
+    let decide = || {
+        let mut discovery = search.discovery.borrow_mut();
+        let may_found = config.replaces.is_none() && (alone_until.has_passed() || !discovery.is_alone());
+        discovery.decide(may_found)
+    };
     let found = loop {
-        let decision = search.discovery.borrow_mut().decide();
-        match decision {
+        match decide() {
             Decision::Bootstrap => break Ok(Found::Nobody),
             Decision::Join { cluster_id, members } => match ask_to_join(config, identity, &pool, &cluster_id, &members)
             {
@@ -79,7 +112,7 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
                 if let Err(error) = search.ask_all(&pool, addresses) {
                     break Err(error);
                 }
-                if !matches!(search.discovery.borrow_mut().decide(), Decision::Ask(_)) {
+                if !matches!(decide(), Decision::Ask(_)) {
                     continue;
                 }
             }
@@ -152,6 +185,8 @@ struct Search {
     refusal: RefCell<Option<Error>>,
     /// Fires when a peer asked or answered.
     heard: Event,
+    /// The option of that name: an instance that replaces another founds no cluster.
+    replaces: Option<String>,
 }
 
 impl Search {
@@ -162,7 +197,10 @@ impl Search {
         }
         let silent = self.silent.borrow();
         if silent.is_empty() {
-            return format!("it waits for {} to found the cluster", self.discovery.borrow().founder());
+            return match &self.replaces {
+                Some(old) => format!("it replaces {old}, and `peers` names no member of that instance's cluster"),
+                None => format!("it waits for {} to found the cluster", self.discovery.borrow().founder()),
+            };
         }
         let described = silent.iter().take(NAMED_MAX).map(|(address, error)| {
             let address = address.to_string();
@@ -267,6 +305,10 @@ fn ask_to_join(
     for member in members {
         match ask(pool, member, JOIN_DOOR, &request, Deadline::after(JOIN_TIMEOUT)) {
             Ok(answer) => return decode(&answer),
+            // Another cluster may have taken the address of one member.
+            Err(error) if error.code == Code::ForeignCluster && members.len() > 1 => {
+                last = Error::new(Code::Unreachable, format!("{member}: {}", error.message));
+            }
             Err(error) if !may_pass(&error) => return Err(error),
             Err(error) => last = error,
         }

@@ -15,9 +15,10 @@ use crate::local::folder::Folder;
 use crate::local::{restart, uuid};
 use crate::net::{CallError, MiniServer, Pool, SERVICE_USER};
 use crate::node;
+use crate::node::identity::{self, DISCOVER_DOOR};
 use crate::replication::history::{HISTORY_DOOR, HistoryAnswer, HistoryRequest};
 use boot::identity::Stage;
-use boot::{Address, Config, Identity, log_file};
+use boot::{Address, Config, Hello, Identity, log_file};
 use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, Result};
 use replication::{Stray, Vclock};
@@ -167,7 +168,11 @@ impl<'a> Early<'a> {
         let is_over = Rc::new(Event::new()?);
         let server = {
             let (is_over, incarnation) = (Rc::clone(&is_over), Rc::clone(&incarnation));
-            let answer = move |door: &str, args: &[u8]| serve_report(door, args, incarnation.get(), &is_over);
+            let answer = move |door: &str, args: &[u8]| match door {
+                DISCOVER_DOOR => serve_introduction(args),
+                report::DOOR => serve_report(args, incarnation.get(), &is_over),
+                _ => Err(starting()),
+            };
             let waits = || "it waits until the cluster does without it, to join again".to_owned();
             MiniServer::start(&self.config.listen.to_string(), passwords(self.config), answer, waits)?
         };
@@ -218,11 +223,23 @@ impl<'a> Early<'a> {
     }
 }
 
+fn starting() -> Error {
+    Error::new(Code::NotReady, "this instance is starting")
+}
+
+/// Tells the leader which instance reports here.
+fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
+    let mut reader = Reader::new(args);
+    reader.array_len()?;
+    let hello: Hello = decode(reader.bin()?)?;
+    let caller = &hello.introduction.as_ref().ok_or_else(starting)?.caller;
+    let mut reply = Vec::new();
+    write_bin(&mut reply, &encode(&identity::accept(&hello, caller)?)?);
+    Ok(reply)
+}
+
 /// The handler of reports, while storage is not open: an answer that says the same again waits, as there.
-fn serve_report(door: &str, args: &[u8], incarnation: u64, is_over: &Event) -> Result<Vec<u8>> {
-    if door != report::DOOR {
-        return Err(Error::new(Code::NotReady, "this instance is starting"));
-    }
+fn serve_report(args: &[u8], incarnation: u64, is_over: &Event) -> Result<Vec<u8>> {
     let report = encode(&Report { incarnation, stray: true, ..Report::default() })?;
     let mut reader = Reader::new(args);
     reader.array_len()?;

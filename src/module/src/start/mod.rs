@@ -10,6 +10,7 @@ mod discover;
 mod early;
 pub mod functions;
 pub mod join;
+mod second_cluster;
 pub mod standing;
 mod waiting;
 
@@ -27,7 +28,7 @@ use boot::identity::Stage;
 use boot::{Config, Identity};
 use catalog::{Entry, InstanceState, Newcomer, Op, State, TierSpec};
 use discover::Found;
-pub use discover::{DISCOVER_DOOR, JOIN_DOOR};
+pub use discover::JOIN_DOOR;
 use model::{Code, Error, Result};
 use standing::was_expelled;
 use std::cell::Cell;
@@ -73,6 +74,7 @@ pub fn start(options: &[u8]) -> Result<()> {
         audit::open(&folder.path().join(path), &config.name)?;
     }
     let identity = identity_of(&folder, &config)?;
+    discover::check_advertise(&config)?;
     crate::host::error::set_place(&config.name, &folder.path().display().to_string());
     STARTED.set(true);
     restart::set_folder(Some(Rc::clone(&folder)));
@@ -98,6 +100,7 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     let is_rejoining = matches!(identity.stage, Stage::Rejoining { .. });
     let has_lost_log = matches!(identity.stage, Stage::WithoutLog { .. });
     let mut is_copied = false;
+    crate::node::identity::set_own(identity.member());
     let others = match &identity.stage {
         Stage::Rejoining { members, .. } | Stage::WithoutLog { members, .. } => members.clone(),
         Stage::Joining | Stage::Member { .. } => BTreeSet::new(),
@@ -140,6 +143,7 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
         cluster_id,
         replicaset_uuid,
     };
+    crate::node::identity::set_own(identity.member());
     failpoint::reach("start.placed");
     // A member that has discarded its data tries until it has a copy that can be read.
     crate::host::process::set_tireless(is_rejoining);
@@ -269,7 +273,7 @@ fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(I
             folder.set_identity(&anew)?;
             return admission(config, folder, &anew);
         }
-        let Err(error) = copying::copy(config, folder, &identity.instance_uuid, &donor) else {
+        let Err(error) = copying::copy(config, folder, &placed, &donor) else {
             return Ok((placed, Some(donor)));
         };
         let is_final = !is_rejoining && matches!(error.code, Code::Corrupted | Code::LimitExceeded);
@@ -314,7 +318,7 @@ fn place(config: &Config, identity: &Identity) -> Result<(Identity, Option<boot:
             (stage, donors.into_iter().next())
         }
     };
-    Ok((Identity { stage, is_making_storage: false, ..identity.clone() }, donor))
+    Ok((Identity { stage, is_making_storage: false, called_by: None, ..identity.clone() }, donor))
 }
 
 fn alone(config: &Config) -> Error {
@@ -394,10 +398,11 @@ fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
     // The first incarnation was counted when the cluster let the instance in; every later one is counted here, also
     // when what it knows of the cluster is so old that it finds itself joining still.
     let is_counted = is_founder || is_newcomer && known == InstanceState::Joining;
+    let is_backup = restart::identity()?.is_backup;
     if !is_counted {
         // What may be lost is what earlier incarnations have written, with the WAL mode that they had.
         let lost_power = !was_forced && notes::read_number(notes::MACHINE_KEY)? != restart::machine()?;
-        let instance = Newcomer { lost_power, ..newcomer(&node.config, &node.me.uuid) };
+        let instance = Newcomer { lost_power: lost_power || is_backup, ..newcomer(&node.config, &node.me.uuid) };
         let tier = node.config.tier.as_str().into();
         let entry = Entry::new(Op::Join { instance, tier, replaces: None });
         let is_moved = node.record().is_some_and(|record| record.address != node.config.advertise.to_string());
@@ -419,6 +424,9 @@ fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
         return Err(was_expelled(&node.me.name));
     }
     notes::write_number(notes::MACHINE_KEY, restart::machine()?)?;
+    if is_backup {
+        restart::forget_backup()?;
+    }
     if is_forced && !was_forced {
         note_forced(true)?;
     }

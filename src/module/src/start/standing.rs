@@ -2,22 +2,26 @@
 
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline};
+use crate::local::restart;
 use crate::net::{Pool, SERVICE_USER};
 use crate::node::{self, Me};
 use boot::{Address, Config};
 use catalog::{Instance, InstanceState, State};
-use model::msgpack::{Reader, write_array_len, write_bool, write_str};
-use model::{Code, Error, InstanceName, Result};
+use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
+use model::{Code, Error, InstanceName, RaftId, Result};
 use std::collections::BTreeSet;
 
-/// `picodata.peer.standing(name, uuid, true)`: whether the instance that is asked knows this one to be expelled, and
-/// whether it is this one itself. Earlier builds return the first alone, as they are asked without the last argument.
+/// `picodata.peer.standing(name, uuid, true, cluster_id)`: whether the instance that is asked knows this one to be
+/// expelled, whether it is this one itself, and the Raft id and UUID that its catalog has under the name. Earlier builds
+/// send and return fewer of these; the first returns a boolean alone.
 pub const DOOR: &str = "picodata.peer.standing";
 const TIMEOUT_MS: u64 = 500;
 
-/// Before Raft starts on data that was here before: refuses when any member knows that this instance was expelled or
-/// given up. With others like it, it could take itself for the cluster. Refuses too when a process runs with the data that
-/// this is a copy of: it would get the other's messages.
+/// Before Raft starts on data that was here before: refuses when any member knows that this instance was expelled,
+/// given up or replaced. With others like it, it could take itself for the cluster. Refuses too when a process runs with
+/// the data that this is a copy of: it would get the other's messages.
+///
+/// Restarts the process without its Raft log if that is of a Raft id which the instance has given up since.
 pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     if state.topology.instances.is_empty() {
         return Ok(());
@@ -30,13 +34,15 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     let addresses: BTreeSet<Address> = known.filter(|address| *address != config.advertise).collect();
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
     let mut args = Vec::new();
-    write_array_len(&mut args, 3);
+    write_array_len(&mut args, 4);
     write_str(&mut args, me.name.as_str());
     write_str(&mut args, &me.uuid);
     write_bool(&mut args, true);
+    write_str(&mut args, &me.cluster_id);
     let deadline = Deadline::after_ms(TIMEOUT_MS);
     let tasks: Vec<Task<Standing>> = addresses
-        .into_iter()
+        .iter()
+        .cloned()
         .map(|address| {
             let (pool, args) = (pool.clone(), args.clone());
             let task = move || {
@@ -52,12 +58,21 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     if answers.iter().any(|answer| answer.is_expelled) {
         return Err(was_expelled(&me.name));
     }
-    match answers.into_iter().find_map(|answer| answer.runs_at) {
+    if let Some(address) = answers.iter().find_map(|answer| answer.runs_at.as_ref()) {
+        let message = format!("instance \"{}\" runs at {address}, and this data is a copy of its data", me.name);
+        return Err(Error::new(Code::NameTaken, message)
+            .with_hint("stop that one first, or start the copies where they can not reach the original cluster"));
+    }
+    match answers.into_iter().filter_map(|answer| answer.record).max().filter(|(raft_id, _)| *raft_id > me.raft_id) {
         None => Ok(()),
-        Some(address) => {
-            let message = format!("instance \"{}\" runs at {address}, and this data is a copy of its data", me.name);
-            Err(Error::new(Code::NameTaken, message)
-                .with_hint("stop that one first, or start the copies where they can not reach the original cluster"))
+        Some((raft_id, uuid)) if uuid == me.uuid => {
+            log::warn!("instance {} runs on an old copy of its data; it restarts without that Raft log", me.name);
+            restart::start_without_log(raft_id, addresses)
+        }
+        Some(_) => {
+            let message = format!("data_dir holds data of instance \"{}\" that the cluster has replaced", me.name);
+            let hint = format!("start it on its current data, or on an empty data_dir with `replaces: {}`", me.name);
+            Err(Error::new(Code::NameTaken, message).with_hint(hint))
         }
     }
 }
@@ -68,15 +83,19 @@ struct Standing {
     is_expelled: bool,
     /// The address at which this very instance runs already.
     runs_at: Option<Address>,
+    /// The Raft id and the UUID that its catalog has under this instance's name.
+    record: Option<(RaftId, String)>,
 }
 
 impl Standing {
     fn read(answer: &[u8], address: Address) -> Result<Self> {
         let mut reader = Reader::new(answer);
-        let Ok(_) = reader.array_len() else {
-            return Ok(Self { is_expelled: Reader::new(answer).bool()?, runs_at: None });
+        let Ok(count) = reader.array_len() else {
+            return Ok(Self { is_expelled: Reader::new(answer).bool()?, ..Self::default() });
         };
-        Ok(Self { is_expelled: reader.bool()?, runs_at: reader.bool()?.then_some(address) })
+        let (is_expelled, runs_at) = (reader.bool()?, reader.bool()?.then_some(address));
+        let record = if count > 2 { Some((reader.uint()?, reader.str()?.to_owned())) } else { None };
+        Ok(Self { is_expelled, runs_at, record })
     }
 }
 
@@ -92,15 +111,24 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let name: InstanceName = reader.str()?.into();
     let uuid = reader.str()?.to_owned();
     let node = node::get()?;
+    if count > 3 {
+        reader.skip()?;
+        node.me.member().check_cluster_id(reader.str()?)?;
+    }
     let state = node.state();
-    let is_out = |known: &Instance| known.uuid == uuid && known.state == InstanceState::Expelled;
+    let known = state.topology.instances.get(&name);
+    let record = known.filter(|_| count > 3);
     let mut reply = Vec::new();
     if count > 2 {
-        write_array_len(&mut reply, 2);
+        write_array_len(&mut reply, if record.is_some() { 4 } else { 2 });
     }
-    write_bool(&mut reply, state.topology.instances.get(&name).is_some_and(is_out));
+    write_bool(&mut reply, known.is_some_and(|known| known.uuid == uuid && known.state == InstanceState::Expelled));
     if count > 2 {
         write_bool(&mut reply, node.me.name == name && node.me.uuid == uuid);
+    }
+    if let Some(record) = record {
+        write_uint(&mut reply, record.raft_id);
+        write_str(&mut reply, &record.uuid);
     }
     call.reply(&reply)
 }

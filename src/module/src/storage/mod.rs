@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod columns;
 pub mod global;
+pub mod holdings;
 mod index_build;
 pub mod moments;
 pub mod procedure;
@@ -134,6 +135,7 @@ pub struct Storage {
     released: RefCell<HashSet<MoveId>>,
     /// Whether rows of buckets that are not served may lie in the spaces: a move left or brings them.
     has_strays: Cell<bool>,
+    holdings: holdings::Holdings,
     /// Fires when a write or a scan ended while a fiber waits for that.
     pub quiet: Event,
     /// Fires when the catalog, or the buckets that take writes here, may have changed.
@@ -168,6 +170,7 @@ pub fn get() -> Result<&'static Storage> {
                 closed: RefCell::default(),
                 released: RefCell::default(),
                 has_strays: Cell::new(false),
+                holdings: holdings::Holdings::default(),
                 quiet: Event::new()?,
                 reassigned: Event::new()?,
             }));
@@ -260,7 +263,7 @@ impl Storage {
 
     /// Whether rows may be here that are not served.
     pub fn has_strays(&self) -> bool {
-        self.has_strays.get()
+        self.has_strays.get() || !self.holdings.has_only_own.get() || !self.guard.borrow().missing().is_empty()
     }
 
     /// Looks at the clock, before anything is done that only a master may do.
@@ -320,8 +323,12 @@ impl Storage {
                 .map(|layout| layout.table.version)
         });
         let Some(map) = state.placement.map(&instance.tier) else { return };
+        let missing = self.find_missing(state, instance, is_master);
         let mut guard = self.guard.borrow_mut();
         guard.set_instance(me.as_str());
+        if let Some(missing) = missing {
+            guard.set_missing(missing);
+        }
         let begins = guard.set_version(state.version, map.buckets(), is_master);
         for range in map.ranges() {
             let is_mine = range.replicaset == instance.replicaset;
@@ -330,16 +337,21 @@ impl Storage {
         let moves: Vec<&Move> = state.placement.moves.values().filter(|m| m.tier == instance.tier).collect();
         self.forget_moves(&moves);
         let mut has_strays = false;
+        let mut moving = Vec::new();
         for m in moves {
-            has_strays |= m.from == instance.replicaset || m.to == instance.replicaset;
-            if let Some(moving) = self.state_in_move(m, m.from == instance.replicaset, m.to == instance.replicaset) {
-                guard.set_state(m.buckets, moving);
+            if m.from == instance.replicaset || m.to == instance.replicaset {
+                has_strays = true;
+                moving.push(m.buckets);
+            }
+            if let Some(in_move) = self.state_in_move(m, m.from == instance.replicaset, m.to == instance.replicaset) {
+                guard.set_state(m.buckets, in_move);
             }
         }
         self.has_strays.set(has_strays);
         drop(guard);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
+            self.look_for_foreign_rows(tenure, holdings::foreign(map, &instance.replicaset, &moving));
         }
         self.quiet.notify_all();
         self.reassigned.notify_all();

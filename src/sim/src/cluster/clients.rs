@@ -75,7 +75,7 @@ impl World {
 
     /// Whether an instance would read a key now.
     pub fn serves(&self, node: &Node, key: Key) -> bool {
-        node.process().is_some_and(|process| process.serves(self.clock_of(node.number)) && process.permits(key).0)
+        node.member().is_some_and(|process| process.serves(self.clock_of(node.number)) && process.permits(key).0)
     }
 
     /// Checks that no two instances are master of the same replicaset, that no bucket is active twice, and that rows
@@ -83,7 +83,7 @@ impl World {
     pub fn check_masters(&mut self) -> Verdict {
         let (mut serving, mut writers) = (Vec::new(), Vec::new());
         for node in self.nodes.values() {
-            let Some(process) = node.process() else { continue };
+            let Some(process) = node.member() else { continue };
             if process.serves(self.clock_of(node.number))
                 && let Some(replicaset) = process.replicaset()
             {

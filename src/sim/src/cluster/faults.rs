@@ -92,7 +92,7 @@ impl World {
 
     /// The instance that leads in the highest term.
     pub fn leader(&self) -> Option<u64> {
-        let leads = |node: &&Node| node.process().is_some_and(|process| process.raft.role() == Role::Leader);
+        let leads = |node: &&Node| node.member().is_some_and(|process| process.raft.role() == Role::Leader);
         let leaders = self.nodes.values().filter(leads);
         leaders.max_by_key(|node| node.process().map(|process| process.raft.term())).map(|node| node.number)
     }

@@ -63,7 +63,9 @@ impl World {
             proposals: BTreeMap::new(),
             incarnation: 0,
             is_newcomer: false,
-            is_founder: number == 1 && node.identity.life == 0 && state.cluster.is_none(),
+            is_founder: number == 1
+                && (node.identity.life == 0 || node.is_in_second_cluster())
+                && state.cluster.is_none(),
             announced: None,
             is_writable: false,
             lease_end_us: 0,
@@ -91,6 +93,9 @@ impl World {
         let (applied, digest) = (process.raft.applied(), super::raft::digest(&process.state)?);
         node.run = Run::Member(Box::new(process));
         self.trace.say(self.now_us, || format!("i{number} starts at {applied} with Raft id {raft_id}"));
+        if self.is_in_second_cluster(number) {
+            return Ok(());
+        }
         self.promises.durability.restarts_with(raft_id, applied)?;
         self.promises.agreement.starts_at(raft_id, applied, digest)
     }
@@ -99,7 +104,7 @@ impl World {
     pub fn ask_to_join(&mut self, number: u64) {
         let now_us = self.now_us;
         let others: Vec<u64> =
-            self.nodes.values().filter(|node| node.process().is_some()).map(|node| node.number).collect();
+            self.nodes.values().filter(|node| node.member().is_some()).map(|node| node.number).collect();
         let Some(member) = self.rng.pick(&others).copied() else { return };
         let succeeds = self.predecessor(number);
         let Some(node) = self.nodes.get_mut(&number) else { return };
@@ -265,7 +270,7 @@ impl World {
         if process.raft.leader().is_none() {
             return self.put(number, Input::Campaign);
         }
-        let id = "3a1f0c52-9c3e-4c0f-8b8e-000000000001".to_owned();
+        let id = self.nodes.get(&number).map(super::node::Node::cluster_id).unwrap_or_default();
         let op = Op::Bootstrap { cluster: "simulated".into(), id, instance, tier, settings };
         let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
         self.put(number, Input::Propose { entry, asker: Asker::Nobody })

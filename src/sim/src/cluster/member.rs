@@ -273,6 +273,8 @@ impl Process {
             ready: self.incarnation > 0 && is_in_place && !self.is_stray && record.state != InstanceState::Expelled,
             stray: self.is_stray,
             full: false,
+            lacks_memory: false,
+            missing_buckets: 0,
             reads: Format::FIRST,
             follows: Some(self.follows.clone()),
             schema: self.schema.clone(),

@@ -16,12 +16,14 @@
 //! | `tiers`, `relocation` | an operator who changes tiers, rules and machines; rows on their way to another tier |
 //! | `tasks`, `roles` | tasks and schedules; roll-outs and the seat of a role |
 //! | `joining` | the start of a process |
+//! | `identity` | the exchange of identities on connections; a founder that loses its data folder |
 //! | `store`, `journal`, `node` | Tarantool's data, its disk, the machine |
 //! | `clients`, `faults`, `recovery` | users, faults, and what is expected when it ends |
 
 mod acks;
 mod clients;
 mod faults;
+mod identity;
 mod joining;
 mod journal;
 mod letter;

@@ -94,7 +94,7 @@ impl Process {
             return (false, false);
         };
         let mut moves = self.state.placement.moves.values();
-        if let Some(record) = moves.find(|record| record.buckets.contains(bucket)) {
+        if let Some(record) = moves.find(|record| record.buckets.contains(bucket) && !self.state.is_detached(record)) {
             return self.moves.permits(record, self);
         }
         let owner = self.state.placement.owner(bucket);

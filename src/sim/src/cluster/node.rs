@@ -42,6 +42,7 @@ pub struct Node {
     pub tier: TierName,
     pub failure_domain: BTreeMap<String, String>,
     pub identity: Identity,
+    pub folder: super::identity::Folder,
     pub disk: Journal<Then>,
     pub run: Run,
     /// How often a process was started: events for an earlier one are void.
@@ -219,6 +220,14 @@ impl Node {
 
     pub fn is_up(&self) -> bool {
         !matches!(self.run, Run::Down)
+    }
+
+    /// Writes what the first instance of a cluster begins with.
+    pub fn prepare_founding(&mut self) -> Result<(), String> {
+        let (_, persist) = consensus::Log::bootstrap(1);
+        self.identity.raft_id = Some(1);
+        self.disk.image.store = Store::first(&self.uuid());
+        self.disk.image.raft.write(&crate::disk::Transaction { persist, ..Default::default() })
     }
 
     /// Ends the process and empties the disk. `replaces` is what the next process says of the data.

@@ -1,8 +1,9 @@
 //! The governor at work on the Raft leader: it asks all instances, has itself confirmed, grants leases, plans and
 //! carries out.
 
+use super::identity::Folder;
 use super::letter::Letter;
-use super::node::{Asker, Process, number_of};
+use super::node::{Asker, Process, name_of, number_of};
 use super::raft::Input;
 use super::world::{BEAT_US, World};
 use crate::invariants::Verdict;
@@ -131,7 +132,7 @@ impl World {
     /// An instance answered.
     pub fn reported(&mut self, number: u64, from: u64, call: u64, (report, stamp_us): (Observed, u64)) -> Verdict {
         let clock_us = self.clock_of(number);
-        let name = super::node::name_of(from);
+        let name = name_of(from);
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(office) = &mut process.office else { return Ok(()) };
         if office.is_answer(&name, call) {
@@ -144,7 +145,7 @@ impl World {
 
     /// Nothing listens there: the process has ended.
     pub fn refused(&mut self, number: u64, from: u64, call: u64) {
-        let name = super::node::name_of(from);
+        let name = name_of(from);
         if let Some(office) = self.office(number)
             && office.is_answer(&name, call)
         {
@@ -241,7 +242,7 @@ impl World {
         }
         let patience_us = offline_after_us + 2 * ASK_AGAIN_US;
         let suspect = number_of(instance.as_str());
-        if self.nodes.get(&suspect).is_none_or(|node| !node.is_up()) {
+        if !self.is_running(number, suspect) {
             return Ok(());
         }
         self.promises.accuracy.offline(number, suspect, self.now_us, patience_us)
@@ -260,10 +261,18 @@ impl World {
             .filter(|name| topology.instances.get(*name).is_some_and(|member| member.is_online()));
         let removed: Vec<u64> = removed.map(|name| number_of(name.as_str())).collect();
         let now_us = self.now_us;
-        let has_room =
-            |number: &u64| self.nodes.get(number).is_some_and(|node| node.is_up() && !node.disk.is_full(now_us));
-        let mut well = removed.into_iter().filter(has_room);
-        well.try_for_each(|member| self.promises.accuracy.removed(member, now_us, patience_us))
+        let has_room = |member: &u64| self.nodes.get(member).is_some_and(|node| !node.disk.is_full(now_us));
+        let well: Vec<u64> =
+            removed.into_iter().filter(|member| self.is_running(number, *member)).filter(has_room).collect();
+        well.into_iter().try_for_each(|member| self.promises.accuracy.removed(member, now_us, patience_us))
+    }
+
+    /// Whether the instance that a leader knows on a machine runs there: not if its folder is lost.
+    fn is_running(&self, leader: u64, number: u64) -> bool {
+        let Some(node) = self.nodes.get(&number).filter(|node| node.is_up()) else { return false };
+        let known =
+            self.nodes.get(&leader).and_then(|leader| leader.process()?.state.topology.instances.get(&name_of(number)));
+        node.folder == Folder::Kept || known.is_some_and(|known| known.uuid == node.uuid())
     }
 }
 

@@ -111,7 +111,7 @@ impl World {
 
     /// Tells the invariants what the node believes.
     fn observe(&mut self, number: u64, ready: &Ready) -> Verdict {
-        let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
+        let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_in_second_cluster()) else { return Ok(()) };
         let start = node.starts;
         let Some(process) = node.process_mut() else { return Ok(()) };
         let (raft_id, term) = (process.raft_id, process.raft.term());
@@ -154,9 +154,9 @@ impl World {
         if rows > log_entries_max {
             process.raft.compact(applied.saturating_sub(log_entries_max / 2)).map_err(text)?;
         }
-        self.promises.durability.made_durable(raft_id, applied);
-        if let Some(term) = written.leads {
-            self.promises.one_leader.leads(raft_id, start, term)?;
+        if !self.is_in_second_cluster(number) {
+            self.promises.durability.made_durable(raft_id, applied);
+            written.leads.map_or(Ok(()), |term| self.promises.one_leader.leads(raft_id, start, term))?;
         }
         self.post(number, written.messages);
         for context in written.reads {
@@ -200,11 +200,13 @@ impl World {
         }
         let digest = digest(&process.state)?;
         let asker = process.proposals.remove(&position.index);
-        self.promises.agreement.applies(raft_id, position, digest)?;
+        if !self.is_in_second_cluster(number) {
+            self.promises.agreement.applies(raft_id, position, digest)?;
+        }
         if let Some((op, state)) =
-            applied.as_ref().zip(self.nodes.get(&number).and_then(|node| Some(&node.process()?.state)))
+            applied.as_ref().zip(self.nodes.get(&number).and_then(|node| Some(&node.member()?.state)))
         {
-            self.promises.in_sync.stands(&state.topology, |name| state.has_tiers() && !state.placement.needs(name))?;
+            self.promises.in_sync.stands(&state.topology, |name| state.has_tiers() && !state.needs(name))?;
             self.promises.copies.after(op, state)?;
         }
         let Some((term, asker)) = asker else { return Ok(()) };

@@ -56,7 +56,7 @@ impl World {
         let digest = super::raft::digest(&leader.state).ok();
         for node in self.nodes.values() {
             let number = node.number;
-            let Some(process) = node.process() else { return Some(format!("i{number} is not a member")) };
+            let Some(process) = node.member() else { return Some(format!("i{number} is not a member")) };
             if super::raft::digest(&process.state).ok() != digest {
                 return Some(format!("i{number} has another catalog"));
             }

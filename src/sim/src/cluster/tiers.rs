@@ -55,7 +55,7 @@ impl World {
     /// What the masters that serve say of their buckets. The larger a key, the more it weighs.
     pub fn censuses(&self) -> Vec<(ReplicasetName, Census)> {
         let census = |node: &Node| {
-            let process = node.process().filter(|it| it.state.has_tiers() && it.serves(self.clock_of(node.number)))?;
+            let process = node.member().filter(|it| it.state.has_tiers() && it.serves(self.clock_of(node.number)))?;
             let (state, home) = (&process.state, &process.replicaset()?.name);
             let map = state.placement.map(&node.tier)?;
             let is_latest = map.ranges().iter().max_by_key(|range| range.epoch)?.replicaset == *home;
@@ -100,9 +100,12 @@ impl World {
         Ok(())
     }
 
-    /// A machine that is down, whose place one takes that was expelled before.
+    /// The instance whose place a machine without data takes: its former self if it lost its folder, or one that is down.
     pub fn predecessor(&self, number: u64) -> Option<InstanceName> {
         let new = self.nodes.get(&number).filter(|node| node.identity.life > 0 && node.identity.replaces.is_none())?;
+        if new.folder == super::identity::Folder::Replacing {
+            return Some(name_of(number));
+        }
         self.nodes.values().find(|old| !old.is_up() && old.tier == new.tier).map(|old| name_of(old.number))
     }
 

@@ -4,7 +4,7 @@ use super::journal::Transaction;
 use super::letter::Letter;
 use super::node::{Clock, Identity, Node, Process, Run, Then};
 use super::raft::Input;
-use super::store::{Key, Store};
+use super::store::Key;
 use super::terms::Terms;
 use crate::invariants::{
     Accuracy, Acknowledged, Agreement, Commit, Copies, Durability, InSync, InTier, Liveness, Once, OneLeader,
@@ -15,7 +15,7 @@ use crate::queue::Queue;
 use crate::scenario::{Defect, Options};
 use crate::trace::Trace;
 use crate::world::Failure;
-use consensus::{Log, Rng};
+use consensus::Rng;
 use governor::Follows;
 use model::Format;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +60,9 @@ pub struct Report {
     /// Instances that were sent to another replicaset, and that left the cluster.
     pub transfers: u64,
     pub expulsions: u64,
+    /// Data folders that were lost, and messages that were refused for their sender's identity.
+    pub lost_folders: u64,
+    pub refused_callers: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -86,6 +89,8 @@ pub enum Event {
         from: u64,
         to: u64,
         start: Option<u64>,
+        /// The identity of the process that sent it.
+        caller: Option<Box<boot::Member>>,
         letter: Letter,
     },
     Start {
@@ -226,10 +231,15 @@ impl World {
                 tier,
                 failure_domain,
                 identity: Identity { life: 0, replaces: None, raft_id: None },
+                folder: Default::default(),
                 disk: super::journal::Journal::default(),
                 run: Run::Down,
                 starts: 0,
-                reads: if self.options.has_programs || self.options.has_tiers { Format::NEWEST } else { Format::FIRST },
+                reads: if self.options.has_programs || self.options.has_tiers || self.options.loses_folder {
+                    Format::NEWEST
+                } else {
+                    Format::FIRST
+                },
                 frozen_until_us: 0,
                 tick_us: self.rng.range(45_000, 55_000),
                 clock,
@@ -237,12 +247,7 @@ impl World {
             self.nodes.insert(number, node);
         }
         if let Some(first) = self.nodes.get_mut(&1) {
-            let (_, persist) = Log::bootstrap(1);
-            first.identity.raft_id = Some(1);
-            let store = Store::first(&first.uuid());
-            let image = &mut first.disk.image;
-            image.store = store;
-            image.raft.write(&crate::disk::Transaction { persist, ..Default::default() })?;
+            first.prepare_founding()?;
         }
         for number in 1..=self.terms.nodes {
             self.start(number)?;
@@ -287,7 +292,11 @@ impl World {
             Event::Synced { number, start } if self.is_current(number, start) => self.synced(number)?,
             Event::Input { number, start, input } if self.is_current(number, start) => self.put(number, input)?,
             Event::Tick { .. } | Event::Beat { .. } | Event::Synced { .. } | Event::Input { .. } => {}
-            Event::Deliver { from, to, start, letter } => self.deliver(from, to, start, letter)?,
+            Event::Deliver { from, to, start, caller, letter } => {
+                if caller.map_or(Ok(true), |caller| self.accepts(to, &caller))? {
+                    self.deliver(from, to, start, letter)?;
+                }
+            }
             Event::Start { number } => self.start(number)?,
             Event::Heal => {
                 self.healed = Some(Liveness::within(self.now_us, self.recovery_max_us()));
@@ -323,6 +332,7 @@ impl World {
         }
         self.queue.schedule(self.now_us + self.rng.range(1, 2 * every_us), event.clone());
         match event {
+            Event::Fault if self.options.loses_folder => self.lose_folder().and_then(|()| self.fault()),
             Event::Fault => self.fault(),
             Event::Client => self.client(),
             _ if self.options.has_tiers && self.rng.chance(3, 4) => self.change_placement(),
@@ -334,6 +344,7 @@ impl World {
     /// What an instance looks after all the while.
     fn beat(&mut self, number: u64, start: u64) -> Verdict {
         self.queue.schedule(self.now_us + BEAT_US, Event::Beat { number, start });
+        self.notice_second_cluster()?;
         if matches!(self.nodes.get(&number).map(|node| &node.run), Some(Run::Joining(_))) {
             self.ask_to_join(number);
             return Ok(());
@@ -415,7 +426,8 @@ impl World {
         }
         let is_sent = !arrivals.is_empty();
         for at_us in arrivals {
-            self.queue.schedule(at_us, Event::Deliver { from, to, start, letter: letter.clone() });
+            let caller = self.introduction(from);
+            self.queue.schedule(at_us, Event::Deliver { from, to, start, caller, letter: letter.clone() });
         }
         is_sent
     }

@@ -57,6 +57,8 @@ pub(super) fn run(party: &Party) -> Result<()> {
     party
         .node
         .wait_for(Deadline::NEVER, "moves", |state| (is_settled(state) || undecided(party).is_err()).then_some(()))?;
+    // The other tier would serve the table without their rows.
+    storage::get()?.guard.borrow().check_present(ALL_BUCKETS)?;
     let (layouts, tracker) =
         (relocating_tables()?, Tracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
     layouts.iter().for_each(|layout| tracker.watch(layout.table.id));
@@ -107,6 +109,10 @@ impl Sender<'_> {
                     has_more = sweep.next(layout, |tuple| {
                         seen += 1;
                         let Some(bucket) = relocating::destination(layout, tuple) else { return Ok(()) };
+                        // Restored data can have outdated rows of buckets that moved away.
+                        if !storage.guard.borrow().is_readable(crud::row::bucket_of_stored(tuple)?) {
+                            return Ok(());
+                        }
                         sent += tuple.len() as u64;
                         self.payload_for(bucket)?.add_tuple(layout.table.id, bucket, tuple)
                     })?;

@@ -592,7 +592,7 @@ impl Driver {
     fn handle(&mut self, mut ready: Ready) -> Result<()> {
         self.send(std::mem::take(&mut ready.messages));
         if let Some((leader, role, term)) = ready.leadership {
-            log::info!("raft: {role:?} in term {term}, the leader is {leader:?}");
+            log::info!("raft: {role:?} in term {term}, {}", super::watch::describe_leader(leader));
         }
         let applied = self.write(&ready)?;
         self.node.persisted(ready.number)?;
@@ -787,8 +787,8 @@ fn begin_without_log() {
     if others.is_empty() {
         return;
     }
-    log::warn!("picodata: instance {} restarts without its Raft log, under another Raft id", node.me.name);
-    if let Err(error) = restart::start_without_log(others) {
-        log::error!("picodata: this instance can not restart: {error}");
+    log::warn!("instance {} restarts without its Raft log, under another Raft id", node.me.name);
+    if let Err(error) = restart::start_without_log(node.me.raft_id, others) {
+        log::error!("this instance can not restart: {error}");
     }
 }

@@ -1,18 +1,23 @@
 //! Notices the end of the leader's process at once, where its silence would tell in half a second.
 //!
 //! A process that ends closes its connections, and its machine refuses new ones. A network that fails does neither.
+//!
+//! Without a leader no governor connects to the voters, and a learner sends them nothing. So each instance connects by
+//! itself then: a voter that has lost its data folder learns that its cluster exists.
 
 use crate::host::{Deadline, fiber};
 use crate::net::{LinkEvent, Socket};
 use crate::node::Node;
-use model::RaftId;
+use model::{RaftId, Result};
 
 /// How often, and with what pauses, its machine is asked whether any process listens.
 const PROBES: usize = 5;
 const PAUSE_S: f64 = 0.01;
 const PROBE_MS: u64 = 200;
+/// How often an instance without a leader connects to the voters.
+const CONNECT_S: f64 = 0.2;
 
-pub fn start(node: &'static Node) {
+pub fn start(node: &'static Node) -> Result<()> {
     node.pool.subscribe(move |address, event| {
         if matches!(event, LinkEvent::Down) && closed_leader(node, address).is_some() {
             let address = address.to_owned();
@@ -21,6 +26,33 @@ pub fn start(node: &'static Node) {
             }
         }
     });
+    fiber::spawn("pico_voters", move || {
+        while !fiber::is_cancelled() {
+            if node.raft.leader().is_some() {
+                node.raft.changed.wait(Deadline::NEVER);
+            } else {
+                connect_to_voters(node);
+                fiber::sleep(CONNECT_S);
+            }
+        }
+    })
+    .map(drop)
+}
+
+fn connect_to_voters(node: &Node) {
+    let voters = node.raft.status().membership.voters;
+    let addresses = voters.iter().filter(|id| **id != node.me.raft_id).filter_map(|id| node.address_of(*id).ok());
+    addresses.filter_map(|address| node.pool.peer(&address.to_string()).ok()).for_each(|peer| peer.retry_now());
+}
+
+/// A clause for the log.
+pub fn describe_leader(leader: Option<RaftId>) -> String {
+    let Some(raft_id) = leader else { return "no leader is known".into() };
+    let state = crate::node::get().ok().map(Node::state);
+    match state.as_ref().and_then(|state| state.topology.instance_by_raft_id(raft_id)) {
+        Some(instance) => format!("the leader is {}", instance.name),
+        None => format!("the leader has the Raft id {raft_id}"),
+    }
 }
 
 /// The leader, when this is its address, where it has closed its connection.

@@ -8,7 +8,7 @@ use crate::bridge;
 use crate::host::{Call, Deadline, setup};
 use crate::local::restart;
 use crate::node::{self, Node};
-use boot::identity;
+use boot::{Identity, identity};
 use catalog::{Setting, State};
 use model::msgpack::{Reader, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result, Value};
@@ -56,7 +56,8 @@ fn target(args: &[u8]) -> Result<PathBuf> {
     if reader.array_len()? != 1 {
         return Err(usage());
     }
-    let path = PathBuf::from(reader.str().map_err(|_| usage())?);
+    // Without a trailing `/` or `/.`: a suffix is added to the name later.
+    let path: PathBuf = Path::new(reader.str().map_err(|_| usage())?).components().collect();
     if !path.is_absolute() || path.file_name().is_none() {
         return Err(usage());
     }
@@ -98,15 +99,16 @@ fn keep_files(node: &Node) -> Result<Vec<PathBuf>> {
 
 fn copy_all(files: Vec<PathBuf>, target: &Path) -> Result<u64> {
     let (from, to) = (restart::data_folder()?, target.to_owned());
+    let identity = Identity { is_backup: true, ..restart::identity()? }.to_bytes()?;
     // The disk may take minutes: not on a thread that queries need.
-    let copy = move || copy_files(&from, &files, &to).map_err(|error| failed("writing", &to, &error));
+    let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| failed("writing", &to, &error));
     bridge::run(Deadline::NEVER, async move {
         let copied = bridge::threads::handle()?.spawn_blocking(copy).await;
         copied.map_err(|error| Error::internal(format!("the copying of files ended: {error}")))?
     })
 }
 
-fn copy_files(from: &Path, files: &[PathBuf], target: &Path) -> io::Result<u64> {
+fn copy_files(from: &Path, files: &[PathBuf], identity: &[u8], target: &Path) -> io::Result<u64> {
     let mut unfinished = target.as_os_str().to_owned();
     unfinished.push(".inprogress");
     let unfinished = PathBuf::from(unfinished);
@@ -117,7 +119,7 @@ fn copy_files(from: &Path, files: &[PathBuf], target: &Path) -> io::Result<u64> 
     }
     // It has rows and the hashes of passwords.
     DirBuilder::new().mode(0o700).recursive(true).create(&unfinished)?;
-    let copied = copy_into(from, files, &unfinished).and_then(|bytes| {
+    let copied = copy_into(from, files, identity, &unfinished).and_then(|bytes| {
         fs::rename(&unfinished, target)?;
         target.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())?;
         Ok(bytes)
@@ -129,10 +131,9 @@ fn copy_files(from: &Path, files: &[PathBuf], target: &Path) -> io::Result<u64> 
     copied
 }
 
-fn copy_into(from: &Path, files: &[PathBuf], folder: &Path) -> io::Result<u64> {
-    let identity = from.join(identity::FILE_NAME);
-    let mut bytes = 0;
-    for file in files.iter().chain([&identity]) {
+fn copy_into(from: &Path, files: &[PathBuf], identity: &[u8], folder: &Path) -> io::Result<u64> {
+    let mut bytes = identity.len() as u64;
+    for file in files {
         let name = file.strip_prefix(from).map_err(io::Error::other)?;
         let copy = folder.join(name);
         if let Some(parent) = copy.parent() {
@@ -141,6 +142,9 @@ fn copy_into(from: &Path, files: &[PathBuf], folder: &Path) -> io::Result<u64> {
         bytes += fs::copy(file, &copy)?;
         File::open(&copy)?.sync_all()?;
     }
+    let path = folder.join(identity::FILE_NAME);
+    fs::write(&path, identity)?;
+    File::open(path)?.sync_all()?;
     File::open(folder)?.sync_all()?;
     Ok(bytes)
 }

@@ -4,12 +4,11 @@
 use super::{BEGIN_DOOR, READ_DOOR, check_name};
 use crate::host::{Deadline, clock, failpoint};
 use crate::local::folder::Folder;
-use crate::net::{CallError, Pool, SERVICE_USER};
-use crate::node;
-use boot::{Address, Config};
+use crate::net::{CallError, InstancePeer, Pool, Priority};
+use crate::node::identity;
+use boot::{Address, Config, Identity};
 use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
 use model::{Code, Error, Result};
-use std::rc::Rc;
 use std::time::Duration;
 
 /// How long the master may take for an answer.
@@ -20,14 +19,15 @@ const OWNED: [&str; 2] = [".snap", ".vylog"];
 const OWNER: &[u8] = b"\nInstance: ";
 const END_OF_HEAD: &[u8] = b"\n\n";
 
-/// Fetches what the master at `donor` has into an empty folder, as the storage of the instance `uuid`.
+/// Fetches what the master at `donor` has into an empty folder, as the storage of the instance `placed`.
 ///
 /// Errors: `NoMaster`, `Unreachable` and others after which another master may be asked; `Storage`.
-pub fn copy(config: &Config, folder: &Folder, uuid: &str, donor: &Address) -> Result<()> {
+pub fn copy(config: &Config, folder: &Folder, placed: &Identity, donor: &Address) -> Result<()> {
     failpoint::reach("copy.begins");
     let began_s = clock::now_s();
-    let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
-    let fetched = fetch(&pool, folder, uuid, donor);
+    let member = placed.member().ok_or_else(|| Error::internal("an instance without a place was to copy another"))?;
+    let pool = identity::pool(config, member)?;
+    let fetched = fetch(&pool, folder, &placed.instance_uuid, donor);
     pool.close();
     let size = fetched?;
     log::info!("copying: {size} bytes came from {donor} in {:.3} s", clock::now_s() - began_s);
@@ -36,10 +36,14 @@ pub fn copy(config: &Config, folder: &Folder, uuid: &str, donor: &Address) -> Re
 }
 
 /// Fetches the files, and returns the number of bytes.
-fn fetch(pool: &Rc<Pool>, folder: &Folder, uuid: &str, donor: &Address) -> Result<u64> {
+fn fetch(pool: &Pool, folder: &Folder, uuid: &str, donor: &Address) -> Result<u64> {
+    // All parts have to come from one instance, even if the connection is made again.
+    let peer = pool.peer(&donor.to_string())?;
+    let source = peer.identify(Deadline::after(ASK_TIMEOUT)).map_err(CallError::for_read)?;
+    let peer = &peer.expecting(&source.unwrap_or_default());
     let mut size = 0;
-    for file in begin(pool, uuid, donor)? {
-        fetch_file(pool, folder, uuid, donor, &file)?;
+    for file in begin(peer, uuid, donor)? {
+        fetch_file(peer, folder, uuid, donor, &file)?;
         size += file.size;
     }
     Ok(size)
@@ -51,12 +55,12 @@ struct Offered {
     size: u64,
 }
 
-fn begin(pool: &Rc<Pool>, uuid: &str, donor: &Address) -> Result<Vec<Offered>> {
+fn begin(peer: &InstancePeer, uuid: &str, donor: &Address) -> Result<Vec<Offered>> {
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
     write_str(&mut args, uuid);
     write_bool(&mut args, true);
-    let answer = ask(pool, donor, BEGIN_DOOR, &args)?;
+    let answer = ask(peer, BEGIN_DOOR, &args)?;
     let mut reader = Reader::new(&answer);
     let has_list = reader.array_len()? > 2;
     let snapshot = Offered { name: reader.str()?.to_owned(), size: reader.uint()? };
@@ -76,7 +80,7 @@ fn begin(pool: &Rc<Pool>, uuid: &str, donor: &Address) -> Result<Vec<Offered>> {
     Ok(files)
 }
 
-fn fetch_file(pool: &Rc<Pool>, folder: &Folder, uuid: &str, donor: &Address, from: &Offered) -> Result<()> {
+fn fetch_file(peer: &InstancePeer, folder: &Folder, uuid: &str, donor: &Address, from: &Offered) -> Result<()> {
     let Offered { name, size } = from;
     let is_owned = OWNED.iter().any(|ending| name.ends_with(ending));
     let mut file = folder.incoming(name)?;
@@ -86,7 +90,7 @@ fn fetch_file(pool: &Rc<Pool>, folder: &Folder, uuid: &str, donor: &Address, fro
         write_array_len(&mut args, 2);
         write_str(&mut args, name);
         write_uint(&mut args, offset);
-        let answer = ask(pool, donor, READ_DOOR, &args)?;
+        let answer = ask(peer, READ_DOOR, &args)?;
         let part = Reader::new(&answer).bin()?.to_vec();
         if part.is_empty() {
             return Err(Error::new(
@@ -104,8 +108,8 @@ fn fetch_file(pool: &Rc<Pool>, folder: &Folder, uuid: &str, donor: &Address, fro
     file.keep()
 }
 
-fn ask(pool: &Rc<Pool>, donor: &Address, door: &str, args: &[u8]) -> Result<Vec<u8>> {
-    node::call(pool, donor, door, args, Deadline::after(ASK_TIMEOUT)).map_err(CallError::for_read)
+fn ask(peer: &InstancePeer, door: &str, args: &[u8]) -> Result<Vec<u8>> {
+    peer.call(door, args, Priority::Normal, Deadline::after(ASK_TIMEOUT)).map_err(CallError::for_read)
 }
 
 /// The beginning of a file, as one of this instance.

@@ -22,6 +22,8 @@ const DOOR_TIMEOUT_MS: u64 = 5_000;
 /// How long a member may take to reach what the old master has, and how often it looks.
 const REACH_TIMEOUT_MS: u64 = 500;
 const REACH_LOOK_S: f64 = 0.001;
+/// How long the process at the master's address may take to say who it is.
+const IDENTIFY_TIMEOUT_MS: u64 = 200;
 /// How long an instance may take to pull rows of its own that it has lost.
 const OWN_ROWS_TIMEOUT_MS: u64 = 4_000;
 /// The space in which Tarantool numbers the members of a replicaset.
@@ -65,6 +67,7 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
         if *node.facts.follows.borrow() == wanted {
             return Ok(());
         }
+        check_master(node)?;
         failpoint::reach("follow.asked");
         follow_nobody(node, 0)?;
         failpoint::reach("follow.unfollowed");
@@ -80,6 +83,24 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
         node.facts.changed.notify_all();
         Ok(())
     })
+}
+
+/// Whether the master of this instance's replicaset runs at its address; None while no member answers there.
+pub fn is_master_there(node: &Node) -> Option<bool> {
+    let state = node.state();
+    let master = state.topology.instances.get(replicaset(node, &state)?.master.as_ref()?)?;
+    let there = node.pool.peer(&master.address).ok()?.identify(Deadline::after_ms(IDENTIFY_TIMEOUT_MS)).ok()?;
+    Some(there.is_none_or(|there| there == master.uuid))
+}
+
+/// Tarantool refuses to replicate between replicasets, but would pull from any member of this one.
+///
+/// Errors: `Conflict` when another instance runs at the master's address.
+fn check_master(node: &Node) -> Result<()> {
+    match is_master_there(node) {
+        Some(false) => Err(Error::new(Code::Conflict, "another instance runs at the address of the master")),
+        _ => Ok(()),
+    }
 }
 
 pub fn fence_args(replicaset: &ReplicasetName, term: u64, reach: Option<&Vclock>) -> Result<Vec<u8>> {
@@ -187,10 +208,10 @@ fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
     }
     let lost = format!("this instance's log has {mine} rows of its own, and the replicaset kept {kept}");
     if !version::can_ask_for_own_rows() {
-        log::error!("picodata: {lost}: it rejoins without data");
+        log::error!("{lost}: it rejoins without data");
         return Err(diverged(node, lost));
     }
-    log::warn!("picodata: {lost}: it pulls them");
+    log::warn!("{lost}: it pulls them");
     let own = [(rows.number, kept)].into_iter().collect();
     let pulled = box_cfg::ask_for_own_rows(true).and_then(|()| box_cfg::set_replication(&node.config, members));
     let pulled = pulled.and_then(|()| reach(&own, OWN_ROWS_TIMEOUT_MS));

@@ -209,7 +209,7 @@ fn look(node: &'static Node) -> Result<()> {
         return Ok(());
     }
     if is_set_free(node, &node.state()) && !get()?.is_stray() {
-        log::warn!("picodata: the cluster wants instance {} in another replicaset", node.me.name);
+        log::warn!("the cluster wants instance {} in another replicaset", node.me.name);
         get()?.stray.replace(Some("it was set free".into()));
     }
     if !get()?.is_stray() {
@@ -234,19 +234,27 @@ fn look(node: &'static Node) -> Result<()> {
 fn repair(node: &'static Node) -> Result<()> {
     let lineage = get()?;
     let Some(failure) = lineage.failure.take() else { return Ok(()) };
+    // Only a failure with the master itself says something about the rows here.
+    match follow::is_master_there(node) {
+        Some(true) => {}
+        // The leader names the master again.
+        Some(false) => return lineage.work.run(Deadline::NEVER, || follow_nobody(node, 0)),
+        // The next report brings the failure back.
+        None => return Ok(()),
+    }
     if !OUT_OF_ROOM.iter().any(|words| failure.contains(words)) {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {
         return give_up(node, failure);
     }
-    log::warn!("picodata: following the master has ended and is begun again: {failure}");
+    log::warn!("following the master has ended and is begun again: {failure}");
     lineage.work.run(Deadline::NEVER, || follow::again(node))
 }
 
 /// Has this instance rejoin without data, because it can not get through its master's log.
 pub fn give_up(node: &Node, failure: String) -> Result<()> {
-    log::error!("picodata: this instance can not follow its master: {failure}; it rejoins without data");
+    log::error!("this instance can not follow its master: {failure}; it rejoins without data");
     get()?.stray.replace(Some(failure));
     node.facts.changed.notify_all();
     wake(node);
@@ -268,7 +276,7 @@ fn check(node: &Node) -> Result<Kept> {
         Some(stray) => {
             if !get()?.is_stray() {
                 log::error!(
-                    "picodata: this instance has diverged, with rows that were never acknowledged: {stray}; \
+                    "this instance has diverged, with rows that were never acknowledged: {stray}; \
                      it rejoins without data"
                 );
             }

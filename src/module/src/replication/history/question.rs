@@ -57,10 +57,7 @@ pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let request: HistoryRequest = decode(reader.bin()?)?;
-    if request.cluster_id != node.me.cluster_id {
-        let message = format!("this cluster has the id {}, not {}", node.me.cluster_id, request.cluster_id);
-        return Err(Error::new(Code::ForeignCluster, message));
-    }
+    node.me.member().check_cluster_id(&request.cluster_id)?;
     // A vote that this member has not heard of yet would count, and be lost.
     node.raft.catch_up(Deadline::after_ms(CONFIRM_TIMEOUT_MS))?;
     failpoint::reach("history.confirmed");

@@ -22,9 +22,9 @@ pub fn begin_if_possible(node: &'static Node) -> Result<()> {
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != me.name);
     let members: BTreeSet<Address> = others.filter_map(|other| other.address.parse().ok()).collect();
     if super::get()?.has_tail.get() && node.facts.was_ready.get() {
-        log::warn!("picodata: instance {} restarts first, so that no other counts on it", node.me.name);
+        log::warn!("instance {} restarts first, so that no other counts on it", node.me.name);
         return Err(process::begin_again());
     }
-    log::warn!("picodata: instance {} discards its data and rejoins", node.me.name);
+    log::warn!("instance {} discards its data and rejoins", node.me.name);
     restart::start_anew(&node.me.cluster_id, members)
 }

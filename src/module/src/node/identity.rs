@@ -1,0 +1,166 @@
+//! Both ends of the exchange of identities with which each connection between members begins.
+//!
+//! The caller introduces itself in `picodata.peer.discover`, which all builds have. The server compares the cluster ids,
+//! checks the caller against its catalog, and answers with its own identity. Until then it serves nothing else on that
+//! connection. The caller then knows which instance is there, and each request names the one that it is for
+//! (`Recipient`).
+//!
+//! Builds before format 7 do not introduce themselves, so they are served without it until the cluster has that format.
+//! As servers they answer with their cluster id, and Tarantool's greeting has their UUID.
+
+use crate::host::{Deadline, session};
+use crate::local::format;
+use crate::net::{Pool, SERVICE_USER, Verifier};
+use crate::node;
+use boot::member::Record;
+use boot::{Address, Answer, Config, Hello, Introduction, Member};
+use catalog::op::FORMAT_7;
+use catalog::{Instance, InstanceState};
+use model::msgpack::{Reader, write_array_len, write_bin};
+use model::{Code, Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::rc::Rc;
+use wire::message::{decode, encode};
+
+pub const DISCOVER_DOOR: &str = "picodata.peer.discover";
+
+/// Tarantool's number of `admin`, who may call any function.
+const ADMIN_UID: u32 = 1;
+/// A refused caller tries again several times a second; the log has one line in this time.
+const LOG_PAUSE_MS: u64 = 60_000;
+
+thread_local! {
+    /// This process, from the moment that it has a place in a cluster.
+    static OWN: RefCell<Option<Member>> = const { RefCell::new(None) };
+    /// The sessions of accepted callers by their descriptors. Descriptors are reused and session ids are not, so
+    /// entries need no removal.
+    static ACCEPTED: RefCell<BTreeMap<u64, u64>> = const { RefCell::new(BTreeMap::new()) };
+    static LOG_AFTER: Cell<Option<Deadline>> = const { Cell::new(None) };
+}
+
+/// The instance that a request is for.
+#[derive(Clone, Debug)]
+pub struct Recipient {
+    pub address: String,
+    pub uuid: String,
+}
+
+impl From<&Instance> for Recipient {
+    fn from(instance: &Instance) -> Self {
+        Self { address: instance.address.clone(), uuid: instance.uuid.clone() }
+    }
+}
+
+impl fmt::Display for Recipient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.address)
+    }
+}
+
+/// Sets the identity that this process presents; None while it has no place in a cluster.
+pub fn set_own(member: Option<Member>) {
+    OWN.set(member);
+}
+
+/// Errors: `NotReady` while this process has no place in a cluster.
+pub fn own() -> Result<Member> {
+    OWN.with_borrow(Clone::clone).ok_or_else(|| Error::new(Code::NotReady, "this instance is starting"))
+}
+
+/// False in processes that behave as an older build, for tests.
+pub fn is_exchanged() -> bool {
+    format::reads() >= FORMAT_7
+}
+
+/// Connections to the members of this instance's cluster, and to no other process.
+pub fn pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
+    let client = Client { cluster: config.cluster.clone(), address: config.advertise.clone(), own };
+    let verifier = is_exchanged().then(|| Box::new(client) as Box<dyn Verifier>);
+    Pool::with_verifier(SERVICE_USER, &config.cluster_secret, verifier)
+}
+
+struct Client {
+    cluster: String,
+    address: Address,
+    own: Member,
+}
+
+impl Verifier for Client {
+    fn introduction(&self, address: &str) -> Result<(&'static str, Vec<u8>)> {
+        let expects = names_of(|instance| instance.address == address);
+        let hello = Hello {
+            cluster: self.cluster.clone(),
+            name: self.own.name.clone(),
+            address: self.address.clone(),
+            known: BTreeSet::new(),
+            introduction: Some(Introduction { caller: self.own.clone(), expects }),
+        };
+        let mut args = Vec::new();
+        write_array_len(&mut args, 1);
+        write_bin(&mut args, &encode(&hello)?);
+        Ok((DISCOVER_DOOR, args))
+    }
+
+    fn verify(&self, greeted_as: &str, answer: Result<Vec<u8>>) -> Result<String> {
+        let identified = match answer.and_then(|bytes| decode::<Answer>(Reader::new(&bytes).bin()?)) {
+            Ok(Answer::Accepted(server)) => server.check_cluster_id(&self.own.cluster_id).map(|()| server.uuid),
+            Ok(Answer::Member { cluster_id, .. }) => self.own.check_cluster_id(&cluster_id).map(|()| greeted_as.into()),
+            Err(error) if error.code != Code::NotReady => Err(error),
+            // An older build can not name its cluster before Raft has sent it the catalog, over this connection.
+            _ if !names_of(|instance| instance.uuid == greeted_as).is_empty() => Ok(greeted_as.into()),
+            Err(error) => Err(error),
+            Ok(_) => Err(Error::new(Code::NotReady, "the instance there is starting")),
+        };
+        // To requests this is an instance that is down: they wait for its successor.
+        identified.map_err(|error| Error::new(Code::Unreachable, error.message))
+    }
+}
+
+/// The names of some of the instances that belong to the cluster; none before the catalog is read.
+fn names_of(is_wanted: impl Fn(&Instance) -> bool) -> BTreeSet<String> {
+    let Ok(state) = node::get().map(node::Node::state) else { return BTreeSet::new() };
+    let members = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
+    members.filter(|instance| is_wanted(instance)).map(|instance| instance.name.to_string()).collect()
+}
+
+/// Answers a member that has introduced itself.
+///
+/// Errors: `ForeignCluster`, `NameTaken`; `NotReady`.
+pub fn accept(hello: &Hello, caller: &Member) -> Result<Answer> {
+    let (own, state) = (own()?, node::get().ok().map(node::Node::state));
+    let record = state.as_ref().and_then(|state| state.topology.instances.get(&caller.name.as_str().into()));
+    let record = record.map(|record| Record {
+        uuid: &record.uuid,
+        raft_id: record.raft_id,
+        is_expelled: record.state == InstanceState::Expelled,
+    });
+    if let Err(error) = own.admit(caller, record) {
+        if LOG_AFTER.get().is_none_or(Deadline::has_passed) {
+            LOG_AFTER.set(Some(Deadline::after_ms(LOG_PAUSE_MS)));
+            log::error!("connections from instance \"{}\" at {} are refused: {error}", caller.name, hello.address);
+        }
+        return Err(error);
+    }
+    Ok(Answer::Accepted(own))
+}
+
+/// Serves all further calls on the connection of the running fiber.
+pub fn mark_accepted() {
+    ACCEPTED.with_borrow_mut(|accepted| accepted.extend(session::socket().map(|socket| (socket, session::id()))));
+}
+
+/// Errors: `NotReady` on a connection whose caller had to introduce itself and has not.
+pub fn check_accepted() -> Result<()> {
+    let session_at = |socket| ACCEPTED.with_borrow(|accepted| accepted.get(&socket).copied());
+    if session::socket().and_then(session_at) == Some(session::id()) || session::user() == ADMIN_UID {
+        return Ok(());
+    }
+    let node = node::get()?;
+    if node.state().format < FORMAT_7 {
+        return Ok(());
+    }
+    let message = format!("instance \"{}\" serves only callers that have shown to be in its cluster", node.me.name);
+    Err(Error::new(Code::NotReady, message))
+}

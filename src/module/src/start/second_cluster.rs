@@ -1,0 +1,36 @@
+//! An instance that lost its data folder, and whose `peers` names only itself, founds a second cluster if no member of
+//! the first one calls it in time. The two never serve each other. When a member calls later, the instance drops the
+//! second cluster if nothing was stored there, and asks the first one to let it in.
+
+use crate::local::restart;
+use crate::node;
+use boot::Hello;
+use catalog::State;
+use model::access::ROLE_ID_FIRST;
+
+/// Called for a member of another cluster that has connected. Does not return if the process restarts.
+pub fn give_up_if_unused(hello: &Hello) {
+    let Ok(node) = node::get() else { return };
+    if !hello.looks_for(&node.config.cluster, &node.config.name) || !is_unused(&node.state()) {
+        return;
+    }
+    log::warn!(
+        "instance {} already belongs to the cluster of {}; it drops the empty cluster that it has founded, and restarts",
+        node.me.name,
+        hello.address
+    );
+    if let Err(error) = restart::start_as_newcomer(&node.config, hello.address.clone()) {
+        log::error!("this instance can not restart: {error}");
+    }
+}
+
+/// Whether the cluster has only its founder and has never stored anything of a user.
+fn is_unused(state: &State) -> bool {
+    let schema = &state.schema;
+    let has_schema = schema.finished_last() > 0
+        || schema.pending.is_some()
+        || !(schema.tables.is_empty() && schema.views.is_empty() && schema.routines.is_empty());
+    let has_users = state.access.roles.keys().any(|role| *role >= ROLE_ID_FIRST);
+    let has_programs = !state.programs.roles.is_empty();
+    state.cluster.is_some() && state.topology.raft_id_last == 1 && !has_schema && !has_users && !has_programs
+}

@@ -1,0 +1,182 @@
+//! Compares the buckets in this replicaset's data with those that the catalog gives it. They differ after a restore.
+//!
+//! Buckets that it owns and lacks are known from the receipts of moves (`sharding::receipts`), and are not served. Rows
+//! of buckets that it no longer owns are found by looking; they stay hidden, and are not deleted because they may be
+//! the only copy.
+
+use super::{Storage, get};
+use crate::host::{IteratorKind, Space, Transaction, fiber};
+use crate::local::notes::TRUNCATIONS;
+use crate::replication::acks;
+use catalog::{Instance, State};
+use crud::BucketState;
+use crud::row::bucket_of_stored;
+use model::msgpack::{Reader, write_array_len, write_bool, write_uint};
+use model::{BucketId, Code, Engine, Epoch, ReplicasetName, Result, TableId};
+use sharding::receipts::{self, RangeMap, Receipt};
+use sharding::{BucketMap, BucketRange};
+use std::cell::Cell;
+
+/// A receipt is the row `[KEY_BASE + first bucket, last bucket, epoch, is stored]` in the replicated space of
+/// truncations, whose other keys are ids of tables.
+const KEY_BASE: u64 = 1 << 32;
+/// Index look-ups between two yields.
+const LOOKUPS_A_TURN: usize = 500;
+
+#[derive(Default)]
+pub struct Holdings {
+    /// The version of the bucket maps that the receipts were compared with; None when that is due.
+    compared: Cell<Option<u64>>,
+    /// Whether this master has looked for rows of buckets that it does not own, and found none.
+    pub(super) has_only_own: Cell<bool>,
+}
+
+fn key(number: u64) -> Vec<u8> {
+    let mut key = vec![0x91];
+    write_uint(&mut key, number);
+    key
+}
+
+fn read() -> Result<RangeMap<Receipt>> {
+    let mut rows = TRUNCATIONS.iterate(0, IteratorKind::Ge, &key(KEY_BASE))?;
+    let (mut receipts, mut row) = (RangeMap::default(), Vec::new());
+    while rows.copy_next(&mut row)? {
+        let mut reader = Reader::new(&row);
+        reader.array_len()?;
+        let buckets = BucketRange::new((reader.uint()? - KEY_BASE) as BucketId, reader.uint()? as BucketId);
+        let epoch = reader.uint()? as Epoch;
+        receipts.set(buckets, Some(if reader.bool()? { Receipt::Stored(epoch) } else { Receipt::Deleted(epoch) }));
+        row.clear();
+    }
+    Ok(receipts)
+}
+
+fn row(buckets: BucketRange, receipt: Receipt) -> Vec<u8> {
+    let (Receipt::Stored(epoch) | Receipt::Deleted(epoch)) = receipt;
+    let mut row = Vec::with_capacity(32);
+    write_array_len(&mut row, 4);
+    write_uint(&mut row, KEY_BASE + u64::from(buckets.first));
+    write_uint(&mut row, buckets.last.into());
+    write_uint(&mut row, epoch);
+    write_bool(&mut row, matches!(receipt, Receipt::Stored(_)));
+    row
+}
+
+/// Writes receipts, and waits until all members in sync have them.
+///
+/// Errors: Tarantool's; `Timeout`.
+pub fn record(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<()> {
+    let before = read()?;
+    let mut after = before.clone();
+    new.into_iter().for_each(|(buckets, receipt)| after.set(buckets, Some(receipt)));
+    if after != before {
+        let transaction = Transaction::begin()?;
+        for (buckets, _) in before.without(&after) {
+            TRUNCATIONS.delete(0, &key(KEY_BASE + u64::from(buckets.first)))?;
+        }
+        for (buckets, receipt) in after.without(&before) {
+            TRUNCATIONS.replace(&row(buckets, receipt))?;
+        }
+        transaction.commit()?;
+    }
+    acks::settle()
+}
+
+/// Takes the missing buckets as they are here, empty or with the rows of the backup. The next `install` serves them.
+///
+/// Errors: as `record`.
+pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
+    let storage = get()?;
+    let Some(map) = state.placement.map(&me.tier) else { return Ok(()) };
+    let missing = storage.guard.borrow().missing().to_vec();
+    let owned = map.owned_by(&me.replicaset).filter(|range| missing.iter().any(|some| some.overlaps(range.buckets)));
+    record(owned.map(|range| (range.buckets, Receipt::Stored(range.epoch))))?;
+    storage.holdings.compared.set(None);
+    Ok(())
+}
+
+impl Storage {
+    /// How many buckets this master owns and lacks.
+    pub fn missing_count(&self) -> u32 {
+        self.guard.borrow().missing().iter().map(|buckets| buckets.count()).sum()
+    }
+
+    /// The buckets that this instance owns and lacks, unless they are as before. A replica may still get them.
+    pub(super) fn find_missing(&self, state: &State, me: &Instance, is_master: bool) -> Option<Vec<BucketRange>> {
+        let compared = &self.holdings.compared;
+        let Some(map) = state.placement.map(&me.tier).filter(|_| is_master) else {
+            compared.set(None);
+            return Some(Vec::new());
+        };
+        if compared.replace(Some(state.placement.version)) == Some(state.placement.version) {
+            return None;
+        }
+        let owned = map.owned_by(&me.replicaset);
+        let missing = match read() {
+            Ok(receipts) => receipts::missing(owned, &state.placement.received, &receipts),
+            Err(error) => {
+                log::error!("storage: the receipts of moves can not be read: {error}");
+                compared.set(None);
+                owned.map(|range| range.buckets).collect()
+            }
+        };
+        if !missing.is_empty() && missing != self.guard.borrow().missing() {
+            let count: u32 = missing.iter().map(|buckets| buckets.count()).sum();
+            log::error!("storage: {count} buckets are not served: they moved after a restored backup was made");
+        }
+        Some(missing)
+    }
+
+    /// This instance has become the master: looks for rows in the buckets of others.
+    pub(super) fn look_for_foreign_rows(&self, tenure: u64, foreign: Vec<BucketRange>) {
+        self.holdings.has_only_own.set(false);
+        let look = move || -> Result<()> {
+            let storage = get()?;
+            // Rows of other tables are always counted one by one.
+            let tables = storage.tables();
+            let tables = tables.iter().filter(|layout| layout.is_sharded() && layout.table.engine == Engine::Memtx);
+            let lookups = tables.flat_map(|layout| foreign.iter().map(move |buckets| (&layout.table, *buckets)));
+            for (done, (table, buckets)) in (1..).zip(lookups) {
+                let is_foreign = |bucket| storage.guard.borrow().state(bucket) == BucketState::Foreign;
+                if first_bucket(table.id, buckets)?.is_some_and(is_foreign) {
+                    log::warn!(
+                        "storage: table \"{}\" has rows of buckets that moved away; they are hidden",
+                        table.name
+                    );
+                    return Ok(());
+                }
+                if done % LOOKUPS_A_TURN == 0 {
+                    fiber::sleep_zero();
+                }
+            }
+            if storage.guard.borrow().tenure() == tenure {
+                storage.holdings.has_only_own.set(true);
+            }
+            Ok(())
+        };
+        let failed = |error: model::Error| log::warn!("storage: no search for rows of other replicasets: {error}");
+        if let Err(error) = fiber::spawn("pico_holdings", move || look().unwrap_or_else(failed)) {
+            failed(error);
+        }
+    }
+}
+
+/// The buckets of other replicasets, except those of moves, which delete their own leftovers.
+pub(super) fn foreign(map: &BucketMap, home: &ReplicasetName, moving: &[BucketRange]) -> Vec<BucketRange> {
+    let mut foreign = RangeMap::default();
+    foreign.set(map.buckets(), Some(()));
+    map.owned_by(home).map(|range| &range.buckets).chain(moving).for_each(|buckets| foreign.set(*buckets, None));
+    foreign.iter().map(|(buckets, ())| buckets).collect()
+}
+
+/// The first of these buckets in which a table has a row.
+fn first_bucket(table: TableId, buckets: BucketRange) -> Result<Option<BucketId>> {
+    let mut rows = match Space(table).iterate(0, IteratorKind::Ge, &key(buckets.first.into())) {
+        // A new master makes the spaces that it lacks.
+        Err(error) if matches!(error.code, Code::NoSuchTable | Code::NoSuchIndex) => return Ok(None),
+        rows => rows?,
+    };
+    let mut row = Vec::new();
+    let bucket = if rows.copy_next(&mut row)? { Some(bucket_of_stored(&row)?) } else { None };
+    Ok(bucket.filter(|bucket| buckets.contains(*bucket)))
+}

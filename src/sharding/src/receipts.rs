@@ -1,0 +1,158 @@
+//! Which buckets the data of a replicaset holds, as recorded in that data itself.
+//!
+//! The catalog says who owns a bucket, but data restored from a backup can be older than the move that brought the
+//! bucket, or newer than a restored catalog. So each move leaves a receipt beside the rows on both sides, and a master
+//! compares its receipts with the catalog before it serves.
+
+use crate::map::{BucketRange, OwnedRange};
+use model::{BucketId, Epoch};
+use std::collections::BTreeMap;
+
+/// What happened last to the rows of some buckets here. The epoch is that of the move's destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Receipt {
+    /// All rows have arrived.
+    Stored(Epoch),
+    /// The rows were deleted. The epoch is 0 when they were only a partial copy.
+    Deleted(Epoch),
+}
+
+/// Values for ranges of buckets that do not overlap. Neighbours with equal values are merged.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct RangeMap<T>(BTreeMap<BucketId, (BucketId, T)>);
+
+impl<T> Default for RangeMap<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T: Copy + PartialEq> RangeMap<T> {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All ranges with a value, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (BucketRange, T)> {
+        self.0.iter().map(|(first, (last, value))| (BucketRange::new(*first, *last), *value))
+    }
+
+    /// The ranges that `other` does not have with the same ends and value.
+    pub fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (BucketRange, T)> {
+        self.iter().filter(|(buckets, value)| other.0.get(&buckets.first) != Some(&(buckets.last, *value)))
+    }
+
+    /// The value of a bucket, and the last bucket up to which that stays so.
+    fn get(&self, bucket: BucketId) -> (Option<T>, BucketId) {
+        match self.0.range(..=bucket).next_back() {
+            Some((_, (last, value))) if *last >= bucket => (Some(*value), *last),
+            _ => (None, self.0.range(bucket..).next().map_or(BucketId::MAX, |(next, _)| next - 1)),
+        }
+    }
+
+    /// Gives all of these buckets a value, or none.
+    pub fn set(&mut self, buckets: BucketRange, value: Option<T>) {
+        let touching = self.0.range(..=buckets.last + 1).rev().take_while(|(_, (last, _))| last + 1 >= buckets.first);
+        let touching: Vec<(BucketId, (BucketId, T))> = touching.map(|(first, rest)| (*first, *rest)).collect();
+        let mut merged = buckets;
+        for (first, (last, old)) in touching {
+            self.0.remove(&first);
+            if Some(old) == value {
+                merged = BucketRange::new(merged.first.min(first), merged.last.max(last));
+                continue;
+            }
+            if first < buckets.first {
+                self.0.insert(first, (buckets.first - 1, old));
+            }
+            if last > buckets.last {
+                self.0.insert(buckets.last + 1, (last, old));
+            }
+        }
+        self.0.extend(value.map(|value| (merged.first, (merged.last, value))));
+    }
+}
+
+/// The buckets among `owned` whose rows are not in the data that has these `receipts`. `received` are the buckets that
+/// came to their owner by a move with a receipt; any others began empty there, or came before there were receipts.
+pub fn missing<'a>(
+    owned: impl IntoIterator<Item = &'a OwnedRange>,
+    received: &RangeMap<()>,
+    receipts: &RangeMap<Receipt>,
+) -> Vec<BucketRange> {
+    let mut missing = RangeMap::default();
+    for range in owned {
+        let mut first = range.buckets.first;
+        while first <= range.buckets.last {
+            let ((was_received, same_until), (receipt, receipt_until)) = (received.get(first), receipts.get(first));
+            let last = range.buckets.last.min(same_until).min(receipt_until);
+            let is_missing = match receipt {
+                Some(Receipt::Stored(epoch)) if epoch >= range.epoch => false,
+                Some(Receipt::Deleted(epoch)) if epoch > range.epoch => true,
+                _ => was_received.is_some(),
+            };
+            if is_missing {
+                missing.set(BucketRange::new(first, last), Some(()));
+            }
+            first = last + 1;
+        }
+    }
+    missing.iter().map(|(buckets, ())| buckets).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn map<T: Copy + PartialEq>(ranges: &[(BucketId, BucketId, T)]) -> RangeMap<T> {
+        let mut map = RangeMap::default();
+        ranges.iter().for_each(|(first, last, value)| map.set(BucketRange::new(*first, *last), Some(*value)));
+        map
+    }
+
+    /// What is missing of the buckets 1 to 10, owned in epoch 3.
+    fn missing_with(received: &[(BucketId, BucketId, ())], receipts: &[(BucketId, BucketId, Receipt)]) -> String {
+        let owned = OwnedRange { buckets: BucketRange::new(1, 10), replicaset: "r".into(), epoch: 3 };
+        missing([&owned], &map(received), &map(receipts)).iter().map(|range| format!("[{range}]")).collect()
+    }
+
+    #[test]
+    fn data_from_before_a_move_lacks_its_buckets() {
+        let received = [(3, 12, ())];
+        assert_eq!(missing_with(&received, &[]), "[3-10]");
+        assert_eq!(missing_with(&received, &[(5, 6, Receipt::Stored(3))]), "[3-4][7-10]");
+        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Stored(3))]), "");
+        // They were here before, left, and came back after the backup.
+        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Stored(1))]), "[3-10]");
+        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Deleted(2))]), "[3-10]");
+    }
+
+    #[test]
+    fn buckets_that_began_empty_need_no_receipt() {
+        assert_eq!(missing_with(&[], &[]), "");
+        assert_eq!(missing_with(&[], &[(1, 4, Receipt::Deleted(2)), (5, 9, Receipt::Deleted(0))]), "");
+    }
+
+    #[test]
+    fn a_catalog_from_before_a_move_does_not_bring_its_buckets_back() {
+        assert_eq!(missing_with(&[], &[(9, 20, Receipt::Deleted(4))]), "[9-10]");
+    }
+
+    proptest! {
+        #[test]
+        fn a_range_map_has_the_last_value_of_each_bucket_in_the_fewest_ranges(
+            steps in proptest::collection::vec((1u32..20, 0u32..8, proptest::option::of(0u8..3)), 0..30),
+        ) {
+            let (mut map, mut flat) = (RangeMap::default(), [None; 30]);
+            for (first, more, value) in steps {
+                map.set(BucketRange::new(first, first + more), value);
+                flat[first as usize..=(first + more) as usize].fill(value);
+            }
+            for (bucket, value) in (0..).zip(flat) {
+                prop_assert_eq!(map.get(bucket).0, value);
+            }
+            let runs = flat.chunk_by(|a, b| a == b).filter(|run| run[0].is_some()).count();
+            prop_assert_eq!(map.iter().count(), runs);
+        }
+    }
+}

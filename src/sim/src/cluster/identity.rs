@@ -1,0 +1,130 @@
+//! The identities that instances present to each other, and a founder that loses its data folder.
+//!
+//! Its `peers` names only itself, so it founds a second cluster under its old name, address and Raft id. Unless that
+//! cluster was used already, the first call of a member ends it. Later an operator starts it with `replaces`. The
+//! promises of a run are about the first cluster: the second one is left out of them.
+
+use super::node::{Node, Process, name_of};
+use super::world::World;
+use crate::invariants::Verdict;
+use crate::scenario::Defect;
+use boot::Member;
+use boot::member::Record;
+use catalog::InstanceState;
+
+const FOUNDER: u64 = 1;
+/// How long the second cluster runs at most before the operator notices it.
+const NOTICED_US_MAX: u64 = 8_000_000;
+
+/// What became of the founder's data folder.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Folder {
+    #[default]
+    Kept,
+    /// It is lost, and the machine runs a second cluster until this time at the latest.
+    SecondCluster { until_us: u64, is_used: bool },
+    /// It is lost, and the instance replaces its former self.
+    Replacing,
+}
+
+impl Node {
+    pub fn is_in_second_cluster(&self) -> bool {
+        matches!(self.folder, Folder::SecondCluster { .. })
+    }
+
+    pub fn cluster_id(&self) -> String {
+        format!("3a1f0c52-9c3e-4c0f-8b8e-00000000000{}", 1 + u8::from(self.is_in_second_cluster()))
+    }
+
+    /// The process, if it is a member of the first cluster.
+    pub fn member(&self) -> Option<&Process> {
+        self.process().filter(|_| !self.is_in_second_cluster())
+    }
+}
+
+impl World {
+    pub fn is_in_second_cluster(&self, number: u64) -> bool {
+        self.nodes.get(&number).is_some_and(Node::is_in_second_cluster)
+    }
+
+    /// How a process introduces itself on its connections; None in runs without a lost folder, where it costs only time.
+    pub fn introduction(&self, number: u64) -> Option<Box<Member>> {
+        let node = self.nodes.get(&number).filter(|_| self.options.loses_folder)?;
+        let Process { name, uuid, raft_id, .. } = node.process()?;
+        Some(Box::new(Member {
+            cluster_id: node.cluster_id(),
+            name: name.to_string(),
+            uuid: uuid.clone(),
+            raft_id: *raft_id,
+        }))
+    }
+
+    /// Whether the process on a machine accepts a caller.
+    pub fn accepts(&mut self, number: u64, caller: &Member) -> Result<bool, String> {
+        let (Some(own), Some(node)) = (self.introduction(number), self.nodes.get(&number)) else { return Ok(true) };
+        let record =
+            node.process().and_then(|process| process.state.topology.instances.get(&caller.name.as_str().into()));
+        let record = record.map(|record| Record {
+            uuid: &record.uuid,
+            raft_id: record.raft_id,
+            is_expelled: record.state == InstanceState::Expelled,
+        });
+        if self.options.defect == Some(Defect::TrustsAddresses) || own.admit(caller, record).is_ok() {
+            return Ok(true);
+        }
+        self.report.refused_callers += 1;
+        if matches!(node.folder, Folder::SecondCluster { is_used: false, .. }) {
+            self.end_second_cluster()?;
+        }
+        Ok(false)
+    }
+
+    /// The founder loses its folder, once in a run, at a moment when the cluster can bear that.
+    pub fn lose_folder(&mut self) -> Verdict {
+        if !self.can_lose_founder() {
+            return Ok(());
+        }
+        let (until_us, is_used) = (self.now_us + self.rng.range(1, NOTICED_US_MAX), self.rng.chance(2, 3));
+        let Some(node) = self.nodes.get_mut(&FOUNDER) else { return Ok(()) };
+        node.discard_data(None);
+        node.folder = Folder::SecondCluster { until_us, is_used };
+        node.prepare_founding()?;
+        self.report.lost_folders += 1;
+        self.trace.say(self.now_us, || format!("i{FOUNDER} loses its folder and founds a second cluster"));
+        self.start(FOUNDER)
+    }
+
+    /// Whether the others have all rows and a majority of the voters, and no change of either is under way.
+    fn can_lose_founder(&self) -> bool {
+        let Some(founder) = self.nodes.get(&FOUNDER).filter(|node| node.identity.life == 0) else { return false };
+        let Some(founder) = founder.process() else { return false };
+        let is_at_rest = |node: &Node| {
+            node.process().is_some_and(|process| {
+                let applied = founder.raft.applied();
+                process.inbox.is_empty()
+                    && process.raft.applied() == applied
+                    && process.raft.status().last_index == applied
+            })
+        };
+        let has_copy =
+            founder.replicaset().is_some_and(|home| home.in_sync.iter().any(|name| *name != name_of(FOUNDER)));
+        let voters = founder.raft.membership();
+        has_copy && voters.voters.len() >= 3 && !voters.is_joint() && self.nodes.values().all(is_at_rest)
+    }
+
+    /// The operator notices the second cluster in the end.
+    pub fn notice_second_cluster(&mut self) -> Verdict {
+        match self.nodes.get(&FOUNDER).map(|node| node.folder) {
+            Some(Folder::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),
+            _ => Ok(()),
+        }
+    }
+
+    fn end_second_cluster(&mut self) -> Verdict {
+        let Some(node) = self.nodes.get_mut(&FOUNDER) else { return Ok(()) };
+        node.discard_data(None);
+        node.folder = Folder::Replacing;
+        self.trace.say(self.now_us, || format!("i{FOUNDER} drops the second cluster and replaces its former self"));
+        self.start(FOUNDER)
+    }
+}

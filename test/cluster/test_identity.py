@@ -1,0 +1,159 @@
+"""Instances serve only members of their cluster, and call only the instance that they mean."""
+
+import shutil
+
+import ports
+import pytest
+import tarantool
+from harness import PASSWORD, wait_until
+from programs import CODES, refusal
+
+ROWS = 300
+NAME_TAKEN = f"refused with {CODES['NAME_TAKEN']}"
+CONFIG = f"refused with {CODES['CONFIG']}"
+
+
+def around_founder(workshop, size, replication_factor=1, **config):
+    """A cluster with rows in which `peers` names only the first instance, as in the README."""
+    cluster = workshop.cluster(size, replication_factor, **config)
+    for instance in cluster:
+        instance.config["peers"] = [cluster[0].address]
+    cluster.start().wait_balanced().wait_in_sync()
+    cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    cluster[0].call("crud.insert_many", "t", [[n] for n in range(ROWS)])
+    if size > 2:
+        wait_until(lambda: sum(i["voter"] for i in cluster[-1].status()["instances"]) == 3, "three voters")
+    return cluster
+
+
+def lose_folder(instance):
+    instance.kill()
+    shutil.rmtree(instance.config["data_dir"])
+
+
+def entry(asked, instance):
+    return {i["name"]: i for i in asked.status()["instances"]}[instance.name]
+
+
+def found_unseen(cluster):
+    """The first instance loses its folder and founds a second cluster while the others can not call it."""
+    founder, *others = cluster
+    for other in others:
+        other.pause()
+    lose_folder(founder)
+    founder.start()
+    wait_until(lambda: founder.status()["replicasets"][0]["buckets"], "a second cluster")
+
+
+def assert_rows_are_refused(asked):
+    with pytest.raises(tarantool.error.DatabaseError):
+        asked.call("sql", "SELECT count(*) FROM t", [], {"timeout": 1})
+
+
+def test_a_founder_without_its_folder_is_refused_and_its_rows_are_not_served(workshop):
+    cluster = around_founder(workshop, 3)
+    founder, asked = cluster[0], cluster[1]
+    lose_folder(founder)
+    assert founder.start().exit_code() == 1
+    assert NAME_TAKEN in founder.log()
+    wait_until(lambda: asked.status()["unserved_buckets"] == 1000, "its buckets to count as not served")
+    assert asked.status()["unserved"] == ["1000 buckets of default_1 are not served: its master i1 is offline"]
+    assert_rows_are_refused(asked)
+
+
+def test_an_empty_second_cluster_is_dropped_when_the_first_one_calls(workshop):
+    cluster = around_founder(workshop, 3, replication_factor=3)
+    founder, *others = cluster
+    found_unseen(cluster)
+    for other in others:
+        other.resume()
+    assert founder.exit_code() == 1
+    assert "drops the empty cluster" in founder.log() and NAME_TAKEN in founder.log()
+    wait_until(lambda: others[0].replicaset("default_1")["master"] in ("i2", "i3"), "another master")
+    founder.config["replaces"] = founder.name
+    founder.start()
+    cluster.wait_whole().wait_in_sync()
+    assert founder.sql("SELECT count(*) FROM t") == [[ROWS]]
+
+
+@pytest.mark.parametrize("old", [None, "the founder", "the others"])
+def test_a_second_cluster_with_data_is_kept_apart(workshop, old):
+    """Also while one of the two sides runs a build that does not introduce itself."""
+    older = {"PICODATA_FORMAT": "6"}
+    cluster = around_founder(workshop, 3, env=older if old else None)
+    founder, *others = cluster
+    if old == "the founder":
+        for other in others:
+            other.stop()
+            other.env = {}
+            other.start()
+            cluster.wait_whole()
+    founder.env = older if old == "the founder" else {}
+    found_unseen(cluster)
+    founder.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    founder.sql("INSERT INTO t VALUES (-1)")
+    for other in others:
+        other.resume()
+    wait_until(lambda: others[0].state_of(founder) == "Offline", "the founder to be missed")
+    for other in others:
+        assert_rows_are_refused(other)
+        assert other.state_of(founder) == "Offline"
+        if old != "the others":
+            wait_until(
+                lambda i=other: "is in the cluster" in (entry(i, founder)["connection_error"] or ""), "the reason"
+            )
+    assert founder.sql("SELECT id FROM t") == [[-1]]
+    assert [i["name"] for i in founder.status()["instances"]] == [founder.name]
+
+
+def test_an_instance_that_replaces_another_founds_no_cluster(workshop):
+    cluster = around_founder(workshop, 3, replication_factor=3)
+    founder, cluster_id = cluster[0], cluster[0].status()["cluster_id"]
+    lose_folder(founder)
+    wait_until(lambda: cluster[1].state_of(founder) == "Offline", "the founder to be missed")
+    founder.config["replaces"] = founder.name
+    founder.start()
+    cluster.wait_whole().wait_in_sync()
+    assert founder.status()["cluster_id"] == cluster_id
+    assert founder.sql("SELECT count(*) FROM t") == [[ROWS]]
+
+    alone = workshop.instance(name="new", replaces="old", join_timeout=1)
+    assert alone.start().exit_code() == 1
+    assert "`peers` names no member" in alone.log()
+
+
+def test_another_member_at_the_address_is_not_taken_for_the_one_that_is_gone(workshop):
+    cluster = around_founder(workshop, 3)
+    asked, gone = cluster[0], cluster[2]
+    gone.kill()
+    wait_until(lambda: asked.state_of(gone) == "Offline", "it to be missed")
+    other = cluster.add(listen=gone.address, peers=[asked.address]).start()
+    wait_until(lambda: asked.state_of(other) == "Online", "the newcomer")
+    message = refusal("TIMEOUT", asked.call, "crud.count", "t", None, {"timeout": 1})
+    assert "another instance than the one in the catalog" in message or "has no master" in message
+    assert asked.state_of(gone) == "Offline"
+
+
+def test_a_caller_that_has_not_introduced_itself_is_not_served(cluster):
+    wait_until(lambda: cluster[0].status()["format"] >= 7, "the format")
+    connection = cluster[0].connect("pico_service", PASSWORD)
+    for function in ("raft", "batch", "report", "propose", "copy_begin", "log_end"):
+        assert "serves only callers" in refusal("NOT_READY", connection.call, f"picodata.peer.{function}", ())
+
+
+def test_an_address_of_a_running_member_is_refused(cluster, workshop):
+    options = {"cluster": "test", "peers": cluster.peers, "advertise": cluster[1].address}
+    newcomer = workshop.instance(name="new", **options)
+    assert newcomer.start().exit_code() == 1
+    assert CONFIG in newcomer.log() and f'instance "{cluster[1].name}" runs at that address' in newcomer.log()
+    assert len(cluster[0].status()["instances"]) == len(cluster)
+
+
+@pytest.mark.parametrize("size", [1, 2])
+def test_peers_may_spell_an_address_in_another_way(workshop, size):
+    numbers = [ports.take() for _ in range(size)]
+    cluster = workshop.cluster(0)
+    cluster.peers = [f"127.0.0.1:{port}" for port in numbers]
+    for port in numbers:
+        cluster.add(listen=f"127.0.0.1:{port}", advertise=f"localhost:{port}")
+    assert len({instance.status()["cluster_id"] for instance in cluster.start()}) == 1

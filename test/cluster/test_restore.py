@@ -1,0 +1,135 @@
+"""Single instances that start on an old copy of their data never serve buckets that the copy lacks."""
+
+import shutil
+
+import pytest
+from harness import wait_until
+from programs import CODES, refusal
+
+ROWS = 300
+
+
+def filled(workshop, replication_factor):
+    cluster = workshop.cluster(3, replication_factor, bucket_count=300).start().wait_balanced()
+    cluster.wait_in_sync()
+    cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    cluster[0].call("crud.insert_many", "t", [[n] for n in range(ROWS)])
+    wait_until(lambda: sum(i["voter"] for i in cluster[0].status()["instances"]) == 3, "three voters")
+    return cluster
+
+
+def back_up(instance, folder):
+    wait_until(lambda: not instance.status()["moves"], "the end of all moves")
+    instance.call("balance", "off")
+    instance.call("backup", str(folder))
+    instance.call("balance", "on")
+
+
+def restore(instance, folder):
+    instance.kill()
+    shutil.rmtree(instance.config["data_dir"])
+    shutil.copytree(folder, instance.config["data_dir"])
+    return instance.start()
+
+
+def home(asked, instance):
+    return next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == instance.name)
+
+
+def set_weight(asked, replicaset, weight):
+    """Waits until buckets have moved for it. Returns how many more the replicaset has."""
+    before = asked.replicaset(replicaset)["buckets"]
+    asked.call("set_weight", replicaset, weight)
+
+    def gained():
+        return not asked.status()["work"] and asked.replicaset(replicaset)["buckets"] - before
+
+    return wait_until(gained, "buckets to move")
+
+
+def held(instance):
+    return {row[1] for row in instance.eval("return box.space.t:select()")[0]}
+
+
+def test_buckets_that_came_after_the_backup_are_refused_until_they_are_given_up(workshop, tmp_path):
+    cluster = filled(workshop, 1)
+    asked, restored = cluster[0], cluster[2]
+    name, kept = home(asked, restored), held(restored)
+    back_up(restored, tmp_path / "copy")
+    gained = set_weight(asked, name, 4)
+    lost = held(restored) - kept
+    assert kept <= held(restored) and lost
+    restore(restored, tmp_path / "copy")
+    wait_until(lambda: "after the backup" in asked.status()["unserved"][0], "status to tell")
+    assert asked.status()["unserved_buckets"] == gained
+    for instance in (asked, restored):
+        assert "lacks the rows" in refusal("CORRUPTED", instance.sql, "SELECT count(*) FROM t")
+        refusal("CORRUPTED", instance.call, "crud.len", "t")
+        refusal("CORRUPTED", instance.call, "crud.get", "t", min(lost))
+        refusal("CORRUPTED", instance.call, "crud.insert", "t", [min(lost)])
+        assert instance.call("crud.get", "t", min(kept))["rows"] == [[min(kept)]]
+
+    # Nor do they go to others, which would serve them empty.
+    asked.call("set_weight", name, 0)
+    wait_until(lambda: any("since a restore" in item["why"] for item in asked.status()["work"]), "moves to wait")
+    assert asked.status()["unserved_buckets"] == gained
+
+    refusal("ARGUMENT", asked.call, "recover", {"missing": True})
+    refusal("CONFLICT", restored.call, "recover", {"missing": True, "confirm": "yes"})
+    plan = restored.call("recover", {"missing": True})
+    restored.call("recover", {"missing": True, "confirm": plan["confirm"]})
+    wait_until(lambda: asked.replicaset(name)["buckets"] == 0, "the moves to go on")
+    assert asked.status()["unserved_buckets"] == 0
+    assert asked.sql("SELECT count(*) FROM t") == [[ROWS - len(lost)]]
+
+
+def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(workshop, tmp_path):
+    cluster = filled(workshop, 1)
+    asked, restored = cluster[0], cluster[2]
+    name = home(asked, restored)
+    set_weight(asked, name, 4)
+    back_up(restored, tmp_path / "copy")
+    assert set_weight(asked, name, 1) < 0
+    restore(restored, tmp_path / "copy")
+    wait_until(lambda: "they are hidden" in restored.log(), "it to find those rows")
+    for instance in cluster.wait_whole():
+        assert instance.sql("SELECT count(*), count(DISTINCT id) FROM t") == [[ROWS, ROWS]]
+        assert instance.sql("SELECT count(*) FROM t") == [[ROWS]]
+        assert instance.call("crud.len", "t") == ROWS
+
+
+def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tmp_path):
+    cluster = filled(workshop, 3)
+    restored = cluster.master_of("default_1")
+    asked = next(i for i in cluster if i is not restored)
+    back_up(restored, tmp_path / "copy")
+    for first in (ROWS, 2 * ROWS):
+        # The second time, the copy has a Raft id that the instance has given up.
+        asked.call("crud.insert_many", "t", [[n] for n in range(first, first + ROWS)])
+        asked.call("set_setting", "replace_after_s", first)
+        restore(restored, tmp_path / "copy")
+        wait_until(lambda n=first + ROWS: len(held(restored)) == n, "it to get all rows")
+        cluster.wait_whole().wait_in_sync()
+        assert restored.sql("SELECT count(*) FROM t") == [[first + ROWS]]
+
+
+def test_a_copy_from_before_a_replacement_is_refused(workshop, tmp_path):
+    cluster = filled(workshop, 3)
+    asked, restored = cluster[0], cluster[2]
+    back_up(restored, tmp_path / "copy")
+    restored.kill()
+    shutil.rmtree(restored.config["data_dir"])
+    wait_until(lambda: asked.state_of(restored) == "Offline", "it to be missed")
+    restored.config["replaces"] = restored.name
+    restored.start()
+    cluster.wait_whole()
+    assert restore(restored, tmp_path / "copy").exit_code() == 1
+    assert f"refused with {CODES['NAME_TAKEN']}" in restored.log() and "the cluster has replaced" in restored.log()
+
+
+@pytest.mark.parametrize("ending", ["/", "//", "/."])
+def test_a_backup_folder_may_end_in_a_slash(cluster, tmp_path, ending):
+    cluster[0].call("balance", "off")
+    folder = tmp_path / "copy"
+    assert wait_until(lambda: cluster[0].call("backup", f"{folder}{ending}"), "no moves")["folder"] == str(folder)
+    assert [path.name for path in tmp_path.iterdir()] == ["copy"] and (folder / "picodata.identity").exists()

@@ -7,8 +7,8 @@
 
 use crate::front::parse::word_is;
 use crate::syntax::dialect::PicodataDialect;
-use model::Error;
 use model::error::nearest;
+use model::{Code, Error};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use std::ops::Range;
 
@@ -185,6 +185,10 @@ pub fn without_excerpt(text: &str, error: Error) -> Error {
 
 /// The same for an error of the parser, which also quotes the token that it did not expect.
 pub fn hide(text: &str, error: Error) -> Error {
+    // It quotes no token, and its text may be too long to be read.
+    if error.code == Code::LimitExceeded {
+        return without_excerpt(text, error);
+    }
     let (lexed, mut secrets) = (Lexed::new(text), Vec::new());
     if !lexed.is_about_users(0) {
         return error;
@@ -231,7 +235,6 @@ fn is_word(part: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::Code;
     use proptest::prelude::*;
 
     #[test]

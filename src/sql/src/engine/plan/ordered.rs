@@ -12,6 +12,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::sorted::{sorted_list, sorted_text};
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::r#struct;
@@ -19,11 +20,10 @@ use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::functions_nested::expr_fn::array_element;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, NullTreatment};
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, SortExpr};
 use datafusion::prelude::ident;
 use generics::Tree;
 use model::{Code, Error};
-use std::collections::HashSet;
 use std::sync::Arc;
 
 const LISTS: [&str; 3] = ["array_agg", "string_agg", "nth_value"];
@@ -62,8 +62,7 @@ fn rewritten(aggregate: Aggregate) -> DfResult<LogicalPlan> {
             calls.push(expr);
             continue;
         };
-        let mut seen = HashSet::new();
-        call.params.order_by.retain(|key| seen.insert(key.expr.clone()));
+        call.params.order_by = without_repeats(call.params.order_by, input.schema())?;
         if LISTS.contains(&call.func.name()) {
             let name = format!("__entries_{at}");
             calls.push(entries(&call)?.alias(&name));
@@ -86,6 +85,24 @@ fn rewritten(aggregate: Aggregate) -> DfResult<LogicalPlan> {
         outputs[at] = list.alias_qualified(columns[at].relation.clone(), &columns[at].name);
     }
     Projection::try_new(outputs, Arc::new(unordered)).map(LogicalPlan::Projection)
+}
+
+/// Sort keys, each once. Names and casts to the same type are gone in the physical plan, so they make no difference.
+fn without_repeats(keys: Vec<SortExpr>, input: &DFSchema) -> DfResult<Vec<SortExpr>> {
+    let mut kept: Vec<SortExpr> = Vec::with_capacity(keys.len());
+    for key in keys {
+        let plain = key.expr.transform_up(&mut |part| match part {
+            Expr::Alias(alias) => Ok(Transformed::yes(*alias.expr)),
+            Expr::Cast(cast) if cast.expr.get_type(input)? == *cast.field.data_type() => {
+                Ok(Transformed::yes(*cast.expr))
+            }
+            part => Ok(Transformed::no(part)),
+        })?;
+        if kept.iter().all(|known| known.expr != plain.data) {
+            kept.push(SortExpr::new(plain.data, key.asc, key.nulls_first));
+        }
+    }
+    Ok(kept)
 }
 
 /// The aggregate that collects the values of a call with their sort keys.

@@ -5,6 +5,7 @@ statements."""
 import random
 
 import names
+import nested
 
 TYPES = {
     "INT": "number",
@@ -65,6 +66,7 @@ class Generator:
         self.names = 0
         self.tables = [self._table(f"t{n}") for n in range(1, self.random.randint(2, 4) + 1)]
         self.by_names = names.Names(self.random, self.tables)
+        self.nested = nested.Nested(self.random)
 
     # Schema and data
 
@@ -91,9 +93,10 @@ class Generator:
             if table.rows:
                 values = ", ".join(f"({', '.join(row)})" for row in table.rows)
                 yield f"INSERT INTO {table.name} VALUES {values}"
+        yield from self.nested.creations
 
     def teardown(self):
-        return [f"DROP TABLE {table.name}" for table in self.tables]
+        return [f"DROP TABLE {table.name}" for table in self.tables] + self.nested.removals
 
     # Expressions. A scope is a list of (qualifier, columns); `outer` holds the scopes around it.
 

@@ -1,13 +1,15 @@
 """Compares the results of clusters and of PostgreSQL for random queries.
 
     python run.py --queries 2000 [--seed N] [--memory PROGRAM | --cluster FOLDER] [--without-postgresql]
+                  [--nested SHARE]
 
-Each schema of random tables gets a few hundred queries; a share of the checks are TLP and NoREC, which ask our side
-alone.
+Each schema of random tables, views and functions gets 150 queries. Half of them are deeply nested (`nested.py`).
+Some of the others are TLP and NoREC checks, which ask our side alone. A refusal by some sides only is a difference.
 The seed is printed; the same seed asks the same. Ends with 1 when there was a difference.
 """
 
 import argparse
+import collections
 import contextlib
 import datetime
 import decimal
@@ -22,13 +24,15 @@ import generator
 
 QUERIES_PER_SCHEMA = 150
 DIFFERENCES_MAX = 40
-# Both refuse, or one side has a bound that the other has not.
-BOUNDS = (
-    "LIMIT_EXCEEDED",
-    "statement timeout",
-    "TIMEOUT",
+# Characters of an answer in a report.
+SHOWN_MAX = 2000
+NESTED_SHARE = 0.5
+# One side has a limit that the other has not.
+LIMITS = ("LIMIT_EXCEEDED", "statement timeout", "TIMEOUT")
+# What flat queries meet by chance. Nested ones avoid all that is not supported, so each refusal of one counts.
+KNOWN_REFUSALS = (
+    # Listed in docs/sql.md: a subquery in ON of an outer join, and one in LATERAL that reads tables outside of it.
     "looks at both sides",
-    # Subqueries inside LATERAL that read tables outside of it.
     "can not be read in this part",
     # PostgreSQL does not see a table's key in a column that USING merges from two types.
     "must appear in the GROUP BY",
@@ -69,9 +73,11 @@ def same(left, right, ordered):
 
 
 class Tester:
-    def __init__(self, seed, sides, reference):
-        self.seed, self.sides, self.reference = seed, sides, reference
+    def __init__(self, seed, sides, reference, nested_share=NESTED_SHARE):
+        self.seed, self.sides, self.reference, self.nested_share = seed, sides, reference, nested_share
         self.asked, self.refused, self.differences = 0, 0, []
+        # Why queries were not compared, and how often.
+        self.reasons = collections.Counter()
 
     def ask(self, side, sql):
         self.asked += 1
@@ -80,30 +86,28 @@ class Tester:
         except engines.Refused as error:
             return error
 
-    def report(self, setup, sql, answers):
+    def report(self, setup, sql, answers, ordered=False):
         self.differences.append(sql)
         print(f"\n--- difference {len(self.differences)}")
         print("\n".join(f"{line};" for line in setup))
         print(sql)
         for name, answer in answers:
-            shown = (
-                answer
-                if isinstance(answer, Exception)
-                else sorted(([cell(v) for v in row] for row in answer), key=key)[:12]
-            )
-            print(f"  {name}: {shown}", flush=True)
+            shown = answer if isinstance(answer, Exception) else [[cell(v) for v in row] for row in answer]
+            if not ordered and shown is not answer:
+                shown.sort(key=key)
+            print(f"  {name}: {str(shown)[:SHOWN_MAX]}", flush=True)
 
-    def compare(self, setup, sql, ordered):
+    def compare(self, setup, sql, ordered, known=LIMITS):
         answers = [(side.name, self.ask(side, sql)) for side in self.sides]
         if self.reference:
             answers.append((self.reference.name, self.ask(self.reference, sql)))
-        failures = [isinstance(answer, Exception) for _, answer in answers]
-        if any(
-            bound in str(answer) for _, answer in answers if isinstance(answer, Exception) for bound in BOUNDS
-        ) or all(failures):
+        errors = [str(answer) for _, answer in answers if isinstance(answer, Exception)]
+        reason = next((reason for reason in known if any(reason in error for error in errors)), None)
+        if reason or len(errors) == len(answers):
             self.refused += 1
-        elif any(failures) or not all(same(answers[-1][1], answer, ordered) for _, answer in answers[:-1]):
-            self.report(setup, sql, answers)
+            self.reasons[reason or "refused by all"] += 1
+        elif errors or not all(same(answers[-1][1], answer, ordered) for _, answer in answers[:-1]):
+            self.report(setup, sql, answers, ordered)
 
     def check_partitions(self, setup, base, parts):
         side = self.sides[0]
@@ -127,22 +131,38 @@ class Tester:
         made = generator.Generator(seed)
         setup = list(made.setup())
         everyone = [*self.sides, *([self.reference] if self.reference else [])]
-        for statement in setup:
+        is_complete = self.create(setup, everyone)
+        if is_complete:
+            self.check(made, setup, queries)
+        for statement in made.teardown():
             for side in everyone:
-                side.rows(statement)
+                with contextlib.nullcontext() if is_complete else contextlib.suppress(engines.Refused):
+                    side.rows(statement)
+
+    def create(self, setup, everyone):
+        """Whether all sides took the schema. Views and functions are random too, so a refusal is a difference."""
+        for at, statement in enumerate(setup):
+            for side in everyone:
+                try:
+                    side.rows(statement)
+                except engines.Refused as error:
+                    self.report(setup[:at], statement, [(side.name, error)])
+                    return False
+        return True
+
+    def check(self, made, setup, queries):
         for _ in range(queries):
             pick = made.random.random()
-            if pick < 0.08:
+            if made.random.random() < self.nested_share:
+                self.compare(setup, *made.nested.query())
+            elif pick < 0.08:
                 self.check_partitions(setup, *made.partitions())
             elif pick < 0.14:
                 self.check_unoptimised(setup, *made.unoptimised())
             else:
-                self.compare(setup, *made.query())
+                self.compare(setup, *made.query(), LIMITS + KNOWN_REFUSALS)
             if len(self.differences) >= DIFFERENCES_MAX:
                 break
-        for statement in made.teardown():
-            for side in everyone:
-                side.rows(statement)
 
 
 def main():
@@ -152,6 +172,7 @@ def main():
     words.add_argument("--memory", metavar="PROGRAM", help="clusters in memory, by the program memory_cluster")
     words.add_argument("--cluster", metavar="FOLDER", help="real clusters, of one and of three replicasets")
     words.add_argument("--without-postgresql", action="store_true")
+    words.add_argument("--nested", type=float, default=NESTED_SHARE, metavar="SHARE", help="of nested queries, 0 to 1")
     given = words.parse_args()
     print(f"seed {given.seed}", flush=True)
     with contextlib.ExitStack() as stack:
@@ -164,7 +185,7 @@ def main():
         reference = None if given.without_postgresql else engines.Postgres()
         if reference:
             stack.callback(reference.stop)
-        tester = Tester(given.seed, sides, reference)
+        tester = Tester(given.seed, sides, reference, given.nested)
         began, done, number = time.monotonic(), 0, 0
         while done < given.queries and len(tester.differences) < DIFFERENCES_MAX:
             count = min(QUERIES_PER_SCHEMA, given.queries - done)
@@ -175,6 +196,8 @@ def main():
             f"seed {given.seed}: {done} queries in {number} schemas, {tester.asked} answers, {tester.refused} refused "
             f"by all or by a bound, {len(tester.differences)} differences, {seconds:.0f} s"
         )
+        for reason, count in tester.reasons.most_common():
+            print(f"  not compared: {count} x {reason}")
         return 1 if tester.differences else 0
 
 

@@ -72,6 +72,7 @@ def test_decimals_in_results_have_a_digit_for_each_place(one):
     one.sql("CREATE TABLE rates (id INT PRIMARY KEY, rate DECIMAL(38,4))")
     one.sql("INSERT INTO rates VALUES (1, 0.0005)")
     one.sql("CREATE PROCEDURE all_rates() RETURNS TABLE (rate DECIMAL(38,4)) LANGUAGE sql AS 'SELECT rate FROM rates'")
+    one.sql("CREATE PROCEDURE in_lua() RETURNS TABLE (rate DECIMAL(5,4)) LANGUAGE lua AS $$ return {{'0.0005'}} $$")
     connection = tarantool.Connection(
         one.host,
         one.port,
@@ -85,6 +86,8 @@ def test_decimals_in_results_have_a_digit_for_each_place(one):
         ("sql", "SELECT rate FROM rates"),
         ("sql", "SELECT rate FROM rates WHERE id = 1"),
         ("sql", "UPDATE rates SET rate = rate RETURNING rate"),
+        ("sql", "CALL all_rates()"),
+        ("sql", "CALL in_lua()"),
         ("crud.get", "rates", 1, {"fields": ["rate"]}),
     ]:
         assert connection.call(f"picodata.{function}", args)[0]["rows"] == padded, args

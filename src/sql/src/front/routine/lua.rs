@@ -72,7 +72,9 @@ pub fn answer(routine: &Routine, returned: &[u8]) -> Result<Answer> {
         write_array_len(&mut rows, width);
         for (name, ty) in columns {
             let value = crud::cell::Cell::new(*ty).read(&mut reader).and_then(|value| text::assigned(value, *ty));
-            value.map_err(|error| error.about(format_args!("column \"{name}\" of the answer")))?.write_shown(&mut rows);
+            value
+                .map_err(|error| error.about(format_args!("column \"{name}\" of the answer")))?
+                .write_result(&mut rows);
         }
     }
     Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(&metadata(columns))?, rows, count }))

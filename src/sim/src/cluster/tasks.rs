@@ -137,7 +137,7 @@ impl Transaction {
                     let follow_up = self.new_task(FOLLOW_UP, target, None);
                     causes.insert(follow_up.id(), task.id());
                     self.desk.effects.push((task.id(), false));
-                    rules::follow_ups(self, task.id(), &[follow_up])?;
+                    rules::follow_ups(self, task.id(), std::slice::from_ref(&follow_up))?;
                     let outgoing = self.desk.rows.values().find(|row| row.link() == Some(follow_up.id()));
                     self.next.extend(outgoing.cloned().map(Next::Deliver));
                 }

@@ -57,8 +57,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let members = config.peers.iter().cloned().collect::<std::collections::BTreeSet<_>>();
     let rejoins = identity.anew("u2".into(), "c", members.clone());
     let followed = Followed { term: 7, machine: 1 << 60, members: members.clone() };
-    let hello = Hello { cluster: "demo".into(), name: "i1".into(), address: config.listen, known: members.clone() };
-    let answer = Answer::Member { cluster_id: "c".into(), members };
+    let hello = Hello {
+        cluster: "demo".into(),
+        name: "i1".into(),
+        address: config.listen,
+        known: members.clone(),
+        introduction: None,
+    };
+    let answer = Answer::Member { cluster_id: "c".into(), members, name: Some("i2".into()) };
     let encoded = [identity.to_bytes(), rejoins.to_bytes(), followed.to_bytes()];
     let mut seeds: Vec<Vec<u8>> = encoded.into_iter().flatten().collect();
     seeds.extend([rmp_serde::to_vec_named(&hello), rmp_serde::to_vec_named(&answer)].into_iter().flatten());

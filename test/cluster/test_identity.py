@@ -125,11 +125,12 @@ def test_an_instance_that_replaces_another_founds_no_cluster(workshop):
 def test_another_member_at_the_address_is_not_taken_for_the_one_that_is_gone(workshop):
     cluster = around_founder(workshop, 3)
     asked, gone = cluster[0], cluster[2]
+    key = gone.eval("return box.space.t:select()[1][2]")[0]
     gone.kill()
     wait_until(lambda: asked.state_of(gone) == "Offline", "it to be missed")
     other = cluster.add(listen=gone.address, peers=[asked.address]).start()
     wait_until(lambda: asked.state_of(other) == "Online", "the newcomer")
-    message = refusal("TIMEOUT", asked.call, "crud.count", "t", None, {"timeout": 1})
+    message = refusal("TIMEOUT", asked.call, "crud.get", "t", key, {"timeout": 0.5})
     assert "another instance than the one in the catalog" in message or "has no master" in message
     assert asked.state_of(gone) == "Offline"
 

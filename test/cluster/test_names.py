@@ -39,7 +39,8 @@ def test_unprintable_characters_are_refused(db, statement):
         ("ALTER TABLE t RENAME TO _user", "taken by a space"),
         ("CREATE TABLE _vindex (id INT PRIMARY KEY)", "taken by a space"),
         ("ALTER TABLE t RENAME COLUMN v TO _pico_bucket_id", "reserved"),
-        ('ALTER INDEX by_v RENAME TO "primary"', "reserved"),
+        ('ALTER INDEX by_v RENAME TO "primary"', "already"),
+        ('CREATE INDEX "primary" ON t (v)', "already"),
     ],
 )
 def test_names_that_tarantool_has_already_are_refused(db, statement, said):

@@ -6,7 +6,6 @@
 
 use crate::host::Space;
 use catalog::State;
-use crud::selection::PRIMARY_INDEX_NAME;
 use model::msgpack::{Reader, write_array_len, write_str};
 use model::{AccessChange, Alteration, Code, Error, Result, SchemaChange, Table, TableId};
 use regex::Regex;
@@ -70,19 +69,15 @@ fn check_table(name: &str, state: &State) -> Result<()> {
 }
 
 fn check_column(name: &str) -> Result<()> {
-    check_printable("a column", name).and_then(|()| check_not_reserved("a column", name, BUCKET_FIELD))
+    if name == BUCKET_FIELD {
+        let message = format!("the column name \"{name}\" is reserved");
+        return Err(Error::new(Code::InvalidStatement, message).with_hint("choose another name"));
+    }
+    check_printable("a column", name)
 }
 
 fn check_index(name: &str) -> Result<()> {
-    check_printable("an index", name).and_then(|()| check_not_reserved("an index", name, PRIMARY_INDEX_NAME))
-}
-
-fn check_not_reserved(kind: &str, name: &str, reserved: &str) -> Result<()> {
-    if name != reserved {
-        return Ok(());
-    }
-    let message = format!("the name \"{name}\" is reserved and can not be that of {kind}");
-    Err(Error::new(Code::InvalidStatement, message).with_hint("choose another name"))
+    check_printable("an index", name)
 }
 
 fn check_printable(kind: &str, name: &str) -> Result<()> {

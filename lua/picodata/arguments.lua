@@ -20,9 +20,10 @@ local function is_flag(word)
     return word:find('^%-[%-%a]') ~= nil
 end
 
--- Names have neither a colon nor an @; JSON and paths may have both.
+-- Names have neither a colon nor an @; JSON and paths may have both. In an address only a password has a slash.
 local function is_address(word)
-    return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not word:find('^/') and not fio.path.is_dir(word)
+    local is_path = word:find('^%.*/') or not word:find('@') and word:find('^[^:]*/') or fio.path.is_dir(word)
+    return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not is_path
 end
 
 -- The field of the parsed command line that holds a flag: `dry_run` for `--dry-run`.

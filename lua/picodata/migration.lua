@@ -33,6 +33,11 @@ local HEADING_WORDS = set_of([[migrate migration migrations goose pico section s
     statements begin start the this it above below here way go going roll tear for changes]])
 local DENIALS = {'not possible', 'impossible', 'not supported', 'not needed', 'irreversible', 'can ?not be', "can't be",
     '^%A*no ', ': *none'}
+-- A comment that begins with "down" or "rollback" is a marker with a remark, unless one of these words follows.
+local PROSE_WORDS = set_of('payment payments time stream vote votes')
+local LINKING_WORDS = set_of('is are')
+-- Ordinary phrases with one of the UNDO_WORDS.
+local PROSE = {'backwards?[ -]compat', 'reverse[ -]index', 'reverse[ -]lookup'}
 
 local function yield()
     fiber.sleep(0)
@@ -47,13 +52,31 @@ local function is_down_marker(comment)
     return FIRST_MARKERS[letters] or DOWN_MARKERS[letters] or comment:find('^%-%-%s*//%s*@UNDO%s*$')
 end
 
+-- Whether a line is a marker with a remark, such as "down (cents can not be restored)", and not a statement about the
+-- way down, such as "rollback is not possible".
+local function is_marker_with_remark(line)
+    local first, rest = line:match('^%A*(%a+)(.*)$')
+    if not FIRST_MARKERS[first] or PROSE_WORDS[rest:match('^[ -](%a+)')] then return false end
+    for at, word in rest:gmatch('()(%a+)') do
+        if not (HEADING_WORDS[word] or LINKING_WORDS[word]) then
+            for _, denial in ipairs(DENIALS) do
+                if rest:find('^' .. denial, at) then return false end
+            end
+            return word ~= 'none'
+        end
+    end
+    return true
+end
+
 -- Whether one line of a comment could introduce a way down. At the beginning of a file only a bare heading could.
-local function suggests_down(line, is_first)
+local function suggests_down(line, comment)
     local words, is_heading, suggests = {}, true, false
     line = line:lower():gsub('roll[ -]back', 'rollback')
+    if comment.is_line and not comment.is_first and is_marker_with_remark(line) then return true end
     for _, denial in ipairs(DENIALS) do
         if line:find(denial) then return false end
     end
+    for _, phrase in ipairs(PROSE) do line = line:gsub(phrase, 'prose') end
     for word in line:gmatch('%a+') do table.insert(words, word) end
     local function is_beside_down(word) return word == nil or HEADING_WORDS[word] or UNDO_WORDS[word] end
     for at, word in ipairs(words) do
@@ -62,7 +85,7 @@ local function suggests_down(line, is_first)
             or word == 'down' and is_beside_down(words[at - 1]) and stands_out
         is_heading = is_heading and (word == 'down' or is_beside_down(word))
     end
-    return suggests and (is_heading or not is_first)
+    return suggests and (is_heading or not comment.is_first)
 end
 
 -- The comments of a text, each with its `text` and its `first` and `last` position. `is_line`: a `--` comment on a line
@@ -119,7 +142,7 @@ local function ambiguity(comments)
     for at, comment in ipairs(comments) do
         local precedes_statement = not comment.is_within and not comment.is_last
         for line in comment.text:gmatch('[^\r\n]+') do
-            if precedes_statement and suggests_down(line, comment.is_first) then
+            if precedes_statement and suggests_down(line, comment) then
                 local shown = #line <= QUOTED_BYTES_MAX and line or line:match('^[%w%p ]*'):sub(1, QUOTED_BYTES_MAX)
                 return ('the comment "%s" may begin the way down (hint: if it does, write `-- down` alone on a line;'
                     .. ' if not, reword it)'):format(shown:strip())

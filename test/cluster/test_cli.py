@@ -472,6 +472,35 @@ def test_a_wrong_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
     assert status == 1 and word in err, err
 
 
+@pytest.mark.parametrize(
+    "text, value",
+    [
+        ("a: [\n  'x',\n  \"y\"\n]\nb: z", {"a": ["x", "y"], "b": "z"}),
+        ("a: [x,\r\ny]\r\nb: |\r\n z\r\n", {"a": ["x", "y"], "b": "z\n"}),
+        ("a:\n  b: {\n  c: 'x',\n  }\n  d: y", {"a": {"b": {"c": "x"}, "d": "y"}}),
+        ("a: 'x\n\n y\nz'\nb: z", {"a": "x\ny z", "b": "z"}),
+        ("ä:\tx\nb:\t\ty", {"ä": "x", "b": "y"}),
+        ("a: !!binary MDA3", {"a": "007"}),
+        ("a: x${y\nb: ${1}${#x}\nc: ${PW}${", {"a": "x${y", "b": "${1}${#x}", "c": "pw${"}),
+    ],
+)
+def test_yaml_that_tarantool_reads_is_read(text, value):
+    code = """local value = require('picodata.yaml_file').decode(io.read('*a'), {strings = true, variables = true})
+        io.write(require('json').encode(value)) os.exit(0)"""
+    env = {**environment(), "PW": "pw"}
+    done = subprocess.run(["tarantool", "-e", code], input=text.encode(), env=env, capture_output=True, timeout=30)
+    assert done.returncode == 0 and json.loads(done.stdout) == value, done.stderr
+
+
+@pytest.mark.parametrize("folder", ["copies/2026-01-31T10:00", "./10:00", "../me@host"])
+def test_a_folder_with_a_colon_is_no_address(folder):
+    code = f"""local arguments = require('picodata.arguments')
+        local given = arguments.parse(arguments.find_command(require('picodata.commands'), {{'backup', '{folder}'}}))
+        io.write(given.folder) os.exit(0)"""
+    done = subprocess.run(["tarantool", "-e", code], env=environment(), capture_output=True, text=True, timeout=30)
+    assert done.stdout == folder, done.stderr
+
+
 def test_a_folder_is_no_file_of_options(tmp_path):
     assert run("run", tmp_path) == (1, "", f"picodata: {tmp_path}: Is a directory\n")
 

@@ -32,7 +32,10 @@ ADOPTIONS = {
     "view": ("CREATE OR REPLACE VIEW @_v AS SELECT * FROM @", "DROP VIEW @_v", "drop view"),
     "user": ("CREATE ROLE IF NOT EXISTS @_r", "DROP ROLE @_r", "drop user or role"),
     "rows": ("INSERT INTO @ VALUES (1, 'seed') ON CONFLICT DO NOTHING", "DELETE FROM @ WHERE id = 1", "delete rows"),
-    "update_first": ("SELECT 1", "UPDATE @ SET v = NULL; TRUNCATE @", "delete rows"),
+    "update_first": ("SELECT 1", "UPDATE @ SET v = v || '!'; TRUNCATE @", "delete rows"),
+    "null": ("UPDATE @ SET v = 'filled' WHERE v IS NULL", "UPDATE @ SET v = NULL", 'overwrite column "v"'),
+    "default": ("UPDATE @ SET v = 'filled' WHERE v IS NULL", "UPDATE @ SET v = DEFAULT", "overwrite"),
+    "constant": ("UPDATE @ SET v = 'filled' WHERE v = ''", "UPDATE @ SET v = ''", "overwrite"),
     "cascade": (
         "CREATE TABLE @_n (id INT PRIMARY KEY, v TEXT); INSERT INTO @_n SELECT * FROM @;"
         " CREATE OR REPLACE VIEW @_v AS SELECT * FROM @_n",
@@ -71,6 +74,33 @@ def test_a_failed_file_keeps_the_only_copy_of_rows_that_it_moved(db):
         CREATE TABLE source (id INT PRIMARY KEY); INSERT INTO source SELECT * FROM target; DROP TABLE target"""
     assert 'drop table "target"' in refusal("ROLE_FAILED", deploy, db, "mover", more=numbered(text))
     assert db.sql("SELECT * FROM target") == [[1]]
+
+
+def test_a_failed_deploy_keeps_the_only_copy_of_a_column_that_it_cleared(db):
+    db.sql("CREATE TABLE people (id INT PRIMARY KEY, mail TEXT)")
+    db.sql("INSERT INTO people VALUES (1, 'kept')")
+    text = """ALTER TABLE people ADD email TEXT; UPDATE people SET email = mail, mail = NULL;
+        -- down
+        ALTER TABLE people DROP COLUMN email"""
+    assert 'drop column "email"' in refusal("ROLE_FAILED", deploy, db, "people", more=numbered(text, FAILS))
+    assert db.sql("SELECT email FROM people") == [["kept"]]
+
+
+def test_files_without_a_number_of_their_own_run_in_a_new_cluster(db):
+    texts = {"init": "CREATE TABLE trail (id INT PRIMARY KEY, v TEXT)", "seed": "INSERT INTO trail VALUES (1, '')"}
+    texts |= {name: f"UPDATE trail SET v = v || ' {name}'" for name in ["v1_step2", "v1_step10", "V2__a"]}
+    files = {f"migrations/{name}.sql": text for name, text in texts.items()}
+    for name, text in [
+        ("U2__a", "DELETE FROM trail"),
+        ("V2__a.rollback", "DELETE FROM trail"),
+        ("teardown", "DROP TABLE trail"),
+        ("again", texts["V2__a"]),
+    ]:
+        assert name in refusal("CONFIG", deploy, db, "trail", more={**files, f"migrations/{name}.sql": text})
+    deploy(db, "trail", more=files)
+    assert db.sql("SELECT v FROM trail") == [[" v1_step2 v1_step10 V2__a"]]
+    late = {**files, "migrations/V2__b.sql": "SELECT 1"}
+    assert "same number" in refusal("ALREADY_EXISTS", deploy, db, "trail", version="2", more=late)
 
 
 def test_no_migration_runs_again_under_another_name(db):

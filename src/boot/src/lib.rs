@@ -11,6 +11,7 @@ pub mod identity;
 pub mod log_file;
 pub mod member;
 pub mod yaml;
+mod yaml_spacing;
 
 pub use address::Address;
 pub use config::Config;

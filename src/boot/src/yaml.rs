@@ -1,8 +1,11 @@
 //! Reads the YAML files that people write: the options of an instance, and the manifest and configuration of a role.
 //!
-//! Whatever a general YAML reader would drop silently is refused: tags, repeated keys, further documents. No error quotes a
+//! Whatever a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No error quotes a
 //! value, which may be a password.
 
+use crate::yaml_spacing;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use model::msgpack::{
     write_array_len, write_bool, write_double, write_int, write_map_len, write_nil, write_str, write_uint,
 };
@@ -32,8 +35,9 @@ pub enum Node {
 ///
 /// Errors: `Config`, with the line.
 pub fn parse(text: &str, variables: Option<Variables<'_>>) -> Result<Node> {
+    let text = yaml_spacing::completed(text);
     let mut reader = Reader {
-        parser: Parser::new_from_str(text),
+        parser: Parser::new_from_str(&text),
         variables,
         line: 1,
         bytes: 0,
@@ -135,29 +139,32 @@ impl<'a> Reader<'a> {
     }
 
     fn check_tag(&self, tag: Option<&Tag>) -> Result<()> {
-        let known = ["str", "int", "float", "bool", "null", "seq", "map"];
+        let known = ["str", "int", "float", "bool", "null", "seq", "map", "binary"];
         if tag.is_none_or(|tag| tag.is_yaml_core_schema() && known.contains(&tag.suffix.as_str())) {
             return Ok(());
         }
-        Err(wrong(self.line, "a value that begins with ! is a tag in YAML, and tags are not supported")
+        Err(wrong(self.line, "a value that begins with ! is a tag in YAML, and this one is not supported")
             .with_hint(QUOTE_IT))
     }
 
     fn scalar(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Node> {
         self.check_tag(tag)?;
+        let is_binary = tag.is_some_and(|tag| tag.suffix == "binary");
         let text = match style {
+            _ if is_binary => from_base64(text).ok_or_else(|| wrong(self.line, "!!binary takes UTF-8 in Base64"))?,
             ScalarStyle::Plain | ScalarStyle::DoubleQuoted => self.expand(text)?,
             _ => text.to_owned(),
         };
         self.count(text.len(), 0)?;
-        let is_plain = tag.map_or(style == ScalarStyle::Plain, |tag| tag.suffix != "str");
+        let is_plain = tag.map_or(style == ScalarStyle::Plain, |tag| tag.suffix != "str" && !is_binary);
         Ok(if is_plain { Node::Plain(text) } else { Node::Quoted(text) })
     }
 
     fn expand(&self, text: &str) -> Result<String> {
-        let is_name = |name: &str| !name.is_empty() && name.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_');
         let Some(variables) = self.variables else {
-            if text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')).is_some_and(is_name) {
+            // `${name}` in small letters is rather a role's own template.
+            let name = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+            if name.is_some_and(|name| is_name(name) && !name.contains(char::is_lowercase)) {
                 let hint = "give the value to the command, or put it in single quotes if it is meant literally";
                 return Err(wrong(self.line, "environment variables are not replaced here").with_hint(hint));
             }
@@ -165,14 +172,21 @@ impl<'a> Reader<'a> {
         };
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${") {
-            let Some((name, after)) = after.split_once('}').filter(|(name, _)| is_name(name)) else {
-                return Err(wrong(self.line, "${ is not followed by the name of a variable and }").with_hint(QUOTE_IT));
+            expanded.push_str(before);
+            let (name, after_name) = after.split_at(after.find(|c| !is_name_character(c)).unwrap_or(after.len()));
+            let Some(after_brace) = after_name.strip_prefix('}').filter(|_| is_name(name)) else {
+                // A shell's `${NAME:-default}` must not become a password; any other `${` is part of the value.
+                if is_name(name) && after_name.starts_with([':', '-', '?', '+', '=']) && after_name.contains('}') {
+                    return Err(wrong(self.line, "${...} takes only the name of a variable").with_hint(QUOTE_IT));
+                }
+                expanded.push_str("${");
+                rest = after;
+                continue;
             };
             let unset = || wrong(self.line, &format!("the environment variable {name} is not set"));
             let hint = "set it, or put the value in single quotes if it is meant literally";
-            expanded.push_str(before);
             expanded.push_str(&variables(name).ok_or_else(|| unset().with_hint(hint))?);
-            rest = after;
+            rest = after_brace;
         }
         Ok(expanded + rest)
     }
@@ -212,6 +226,19 @@ impl<'a> Reader<'a> {
         entries.extend(merged.into_iter().filter(|(key, _)| names.insert(key.text().unwrap_or_default().to_owned())));
         Ok(Node::Map(entries))
     }
+}
+
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+/// Whether an environment variable can have this name.
+fn is_name(name: &str) -> bool {
+    name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(is_name_character)
+}
+
+fn from_base64(text: &str) -> Option<String> {
+    String::from_utf8(BASE64_STANDARD.decode(text.split_whitespace().collect::<String>()).ok()?).ok()
 }
 
 fn merged_entries(value: Node) -> Option<Vec<(Node, Node)>> {
@@ -319,6 +346,7 @@ mod tests {
             ("---\na: !!str 1\n...\n---\n# nothing\n", "a: '1'"),
             ("a: &x {b: 1, c: 2}\nd: {c: 3, <<: *x}", "{a: {b: 1, c: 2}, d: {c: 3, b: 1}}"),
             ("a: ${PW}\nb: \"<${PW}>\"\nc: $PW", "{a: 'a: ${b}', b: '<a: ${b}>', c: '$PW'}"),
+            ("[!!binary MDA3, \"x${\", \"${1}${ }${a b}\"]", "['007', 'x${', '${1}${ }${a b}']"),
         ] {
             assert_eq!(packed(text), packed(same), "{text}");
         }
@@ -345,7 +373,7 @@ mod tests {
             assert!(message.contains(words) && !message.contains("hush"), "{message}");
         }
         assert!(parse("a: ${PW}", None).unwrap_err().message.contains("not replaced"));
-        assert!(parse("a: Dear ${name}", None).is_ok());
+        assert!(parse("a: Dear ${NAME}\nb: ${name}", None).is_ok());
     }
 
     proptest! {

@@ -6,7 +6,7 @@ use super::{Programs, Release, Role};
 use crate::shared::Shared;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A version that does not run, or not yet, with the names of the files that were applied for it alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,13 +42,19 @@ fn first_number(name: &str) -> Vec<u128> {
     [first].into_iter().chain(more).map_while(|digits| digits.parse().ok()).collect()
 }
 
-/// Checks that the files which have not run can follow those that have.
+/// Checks that the files which have not run can follow those that have. New files may share a number with one another, and
+/// files without a number may come before all others, unless they are copies: a role that has such files, because they were
+/// always accepted, has to be deployable to a new cluster.
 ///
 /// Errors: `AlreadyExists` for one that has run under another name, or whose number is taken; `Config`.
 pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
     let (applied_names, names) = (names_of(applied), names_of(files));
     let mut last = applied.iter().filter_map(|file| Some((number_of(&file.name)?, &file.name))).max();
     let missing: Vec<&Migration> = applied.iter().filter(|old| !names.contains(old.name.as_str())).collect();
+    let highest_applied = last.clone();
+    let mut count_by_digest = BTreeMap::<u64, usize>::new();
+    files.iter().for_each(|file| *count_by_digest.entry(file.digest).or_default() += 1);
+    let mut numbered = BTreeSet::new();
     for Migration { name, digest, .. } in files.iter().filter(|file| !applied_names.contains(file.name.as_str())) {
         let refused = |code, message: String, hint: &str| Err(Error::new(code, message).with_hint(hint));
         if let Some(old) = missing.iter().find(|old| old.digest == *digest && !old.is_half_undone) {
@@ -56,11 +62,17 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
             return refused(Code::AlreadyExists, message, "give the file its old name back");
         }
         let Some(number) = number_of(name) else {
+            let follows_all = last.is_none() && missing.is_empty() && applied_names.last() < Some(&name.as_str());
+            if follows_all && name.matches('/').count() <= 1 && count_by_digest[digest] == 1 {
+                continue;
+            }
             let message = format!("{name} has no number, or lies in a folder without one");
             return refused(Code::Config, message, "name it like 001_tables.sql, or move it out of migrations/");
         };
+        let last_has_run = last == highest_applied;
+        let is_copy = !numbered.insert((number.clone(), *digest));
         match last {
-            Some((highest, other)) if number == highest => {
+            Some((highest, other)) if number == highest && (is_copy || last_has_run) => {
                 let message = format!("{name} has the same number as {other}");
                 return refused(Code::AlreadyExists, message, "remove it if it is a copy, or give it a higher number");
             }
@@ -165,13 +177,25 @@ mod tests {
             (&[("1_a", 1), ("9_renamed", 3)][..], "has run already as migrations/3_b"),
             (&[("3_renamed_and_changed", 9)], "same number"),
             (&[("3_b", 3), ("3_b copy", 3)], "same number"),
-            (&[("4_one", 4), ("04_other", 5)], "same number"),
+            (&[("4_one", 4), ("04_copy", 4)], "same number"),
             (&[("2_late", 2)], "lower number"),
             (&[("seed", 2)], "no number"),
             (&[("old/7", 2)], "no number"),
         ] {
             assert!(check(&applied, files).contains(words), "{files:?}");
         }
+    }
+
+    #[test]
+    fn files_without_a_number_of_their_own_run_unless_they_are_copies_or_late() {
+        let files = [("init", 1), ("seed", 2), ("1_a", 3), ("1_b", 4), ("2_a", 5)];
+        assert_eq!(check(&[], &files), "");
+        assert_eq!(check(&files[..1], &files), "");
+        assert!(check(&files[1..2], &files).contains("init.sql has no number"));
+        assert!(check(&files[..3], &files).contains("same number"));
+        assert!(check(&files[..1], &[("renamed_and_changed", 9)]).contains("no number"));
+        assert!(check(&[], &[("cents", 1), ("1_cents", 1)]).contains("no number"));
+        assert!(check(&[], &[("old/1", 1)]).contains("no number"));
     }
 
     #[test]

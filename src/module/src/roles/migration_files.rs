@@ -9,6 +9,26 @@ use catalog::programs::migration::Migration;
 use model::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
+/// Words in the names of files that lie among migrations and are none.
+const SUSPECT_WORDS: [&str; 16] = [
+    "down",
+    "downgrade",
+    "undo",
+    "rollback",
+    "revert",
+    "teardown",
+    "uninstall",
+    "drop",
+    "reset",
+    "clean",
+    "cleanup",
+    "copy",
+    "old",
+    "orig",
+    "bak",
+    "backup",
+];
+
 /// The migrations of a package in their order. A new file without statements does not count yet.
 ///
 /// Errors: `Config`, `Syntax`, `Unsupported`, `AlreadyExists`.
@@ -18,9 +38,15 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
     };
     let mut names: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
-    names.sort_by_cached_key(|name| number_of(name));
+    names.sort_by_cached_key(|name| (number_of(name), digit_groups(name)));
+    let numbers: Vec<_> = names.iter().map(|name| number_of(name)).collect();
     let (applied, mut files) = (state.programs.applied(role), Vec::new());
-    for name in names {
+    let mut suspect = None;
+    for (at, name) in names.into_iter().enumerate() {
+        let is_shared = numbers[..at].last() == Some(&numbers[at]) || numbers.get(at + 1) == Some(&numbers[at]);
+        if (is_shared || numbers[at].is_none()) && is_suspect(name) && applied.iter().all(|old| old.name != name) {
+            suspect = Some(name);
+        }
         let file = match applied.iter().find(|known| known.name == name) {
             Some(known) => recognise(package, state, role, known).map(Some),
             None => check_new(package, state, name),
@@ -39,7 +65,25 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
             file.digest = old.digest;
         }
     }
-    check_order(applied, &compared).map(|()| files)
+    check_order(applied, &compared)?;
+    let Some(name) = suspect else { return Ok(files) };
+    let message = format!("{name} has no number of its own, and its name looks like that of a way down or a copy");
+    let hint =
+        "name a way down NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
+    Err(Error::new(Code::Config, message).with_hint(hint))
+}
+
+/// Orders files with the same number: `v1_step2.sql` runs before `v1_step10.sql`.
+fn digit_groups(name: &str) -> Vec<u128> {
+    name.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
+}
+
+/// Several tools give a way down the number of its way up: `001.undo.sql`, `001_a.rollback.sql`, or Flyway's `U1__a.sql`.
+fn is_suspect(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let after_u = name.rsplit('/').next().and_then(|file| file.strip_prefix('u'));
+    after_u.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+        || name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| SUSPECT_WORDS.contains(&word))
 }
 
 fn check_new(package: &Package, state: &State, name: &str) -> Result<Option<Migration>> {

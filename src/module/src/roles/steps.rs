@@ -6,8 +6,9 @@ use crate::node::TIMEOUT_DEFAULT;
 use model::access::AccessChange;
 use model::table::TASKS;
 use model::{Code, Error, Result};
-use sql::front::statement::{AlterDraft, SchemaAction};
+use sql::front::statement::{AlterDraft, SchemaAction, Update};
 use sql::front::{Statement, parse};
+use sql::syntax::literal::constant;
 use std::fmt;
 
 /// The kind of thing that a statement changes.
@@ -47,6 +48,8 @@ pub enum Action {
     },
     /// Deletes rows of a table, or converts the values of a column.
     Erases(Name),
+    /// Sets a column to NULL, its default or a constant, from which its values can not be computed again.
+    Overwrites(Name),
     /// Gives some object this name.
     RenamesTo(String),
     /// Inserts or updates rows of a table.
@@ -101,7 +104,7 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
         Statement::Insert(insert) if insert.table.text != TASKS => {
             (Effect::Rows, vec![Action::Writes(insert.table.text)])
         }
-        Statement::Update(update) => (Effect::Rows, vec![Action::Writes(update.table.text)]),
+        Statement::Update(update) => (Effect::Rows, update_actions(&update)),
         Statement::Delete(delete) => (Effect::Rows, vec![Action::Erases(Name::Table(delete.table.text))]),
         Statement::Access(access) if access.drops_owned.is_some() => (Effect::Rights, vec![Action::Unknown]),
         Statement::Access(access) => (Effect::Rights, access_actions(&access.change)),
@@ -116,6 +119,13 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
 
 fn drops(name: Name) -> Action {
     Action::Drops { name, cascade: false }
+}
+
+fn update_actions(update: &Update) -> Vec<Action> {
+    let table = &update.table.text;
+    let lost = update.assignments.iter().filter(|(_, value)| value.as_ref().is_none_or(|it| constant(it).is_some()));
+    let overwrites = lost.map(|(column, _)| Action::Overwrites(Name::Column(table.clone(), column.text.clone())));
+    overwrites.chain([Action::Writes(table.clone())]).collect()
 }
 
 fn access_actions(change: &AccessChange) -> Vec<Action> {
@@ -179,7 +189,7 @@ pub fn created_in_vain(steps: &[Step]) -> Option<&Name> {
             Action::Drops { name, .. } if unused.contains(&name) => in_vain.push(name),
             Action::Writes(table) | Action::Erases(Name::Table(table))
                 if dropped.iter().any(|name| matches!(name, Name::Table(other) if other == table)) => {}
-            Action::Drops { .. } | Action::Unknown => {}
+            Action::Drops { .. } | Action::Overwrites(_) | Action::Unknown => {}
             Action::Writes(_) | Action::Erases(_) | Action::RenamesTo(_) | Action::Reads => unused.clear(),
         }
     }

@@ -45,7 +45,7 @@ impl Created {
             let mut renamed = Vec::new();
             for action in &step.actions {
                 self.has_removed_data |= match action {
-                    Action::Drops { name, .. } | Action::Erases(name) => {
+                    Action::Drops { name, .. } | Action::Erases(name) | Action::Overwrites(name) => {
                         holds_data(name) && !self.may_remove(before, name, &renamed)
                     }
                     Action::RenamesTo(name) => {
@@ -70,6 +70,7 @@ impl Created {
                 Action::Drops { name, cascade } => ("drop", name, *cascade),
                 Action::Erases(name @ Name::Table(_)) => ("delete rows of", name, false),
                 Action::Erases(name) => ("convert", name, false),
+                Action::Overwrites(name) => ("overwrite", name, false),
                 Action::Unknown => return Some("may drop objects that this deploy did not create".into()),
                 Action::RenamesTo(name) => {
                     renamed.push(name.as_str());

@@ -1,0 +1,41 @@
+//! Adds the spaces that the YAML parser insists on and Tarantool's does not, so that files written for that one stay valid.
+//!
+//! Most often this is a closing bracket at the beginning of a line. Spaces are added only where the parser reports that they
+//! are missing: at the beginning of a line within brackets or quotes. They mean nothing there, and line numbers stay the
+//! same.
+
+use saphyr_parser::{Parser, ScanError};
+use std::collections::BTreeSet;
+
+/// More than the indentation of any enclosing block.
+const INDENT: usize = 128;
+/// The text is parsed again after each change. This bounds the bytes of all passes together.
+const PARSED_BYTES_MAX: usize = 4 << 20;
+
+/// The text with the missing spaces. Other errors are left to the caller's own pass.
+pub(crate) fn completed(text: &str) -> String {
+    let mut lines: Vec<String> = text.replace("\r\n", "\n").split(['\n', '\r']).map(str::to_owned).collect();
+    let (mut indented, mut parsed_bytes) = (BTreeSet::new(), 0);
+    loop {
+        let text = lines.join("\n");
+        parsed_bytes += text.len();
+        let error = Parser::new_from_str(&text).find_map(Result::err);
+        if parsed_bytes > PARSED_BYTES_MAX || error.and_then(|at| add_spaces(&mut lines, &mut indented, &at)).is_none()
+        {
+            return text;
+        }
+    }
+}
+
+/// None if the error is not about missing spaces. `indented` has the positions of the lines that were indented already.
+fn add_spaces(lines: &mut [String], indented: &mut BTreeSet<usize>, error: &ScanError) -> Option<()> {
+    let reported = error.marker().line().checked_sub(1)?;
+    let at = match error.info() {
+        "invalid indentation" | "invalid indentation in flow construct" => reported,
+        // The parser reports where the string begins.
+        "invalid indentation in quoted scalar" => (reported + 1..lines.len()).find(|at| !indented.contains(at))?,
+        _ => return None,
+    };
+    let line = lines.get_mut(at)?;
+    indented.insert(at).then(|| line.insert_str(0, &" ".repeat(INDENT)))
+}

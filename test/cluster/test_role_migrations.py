@@ -33,9 +33,9 @@ ADOPTIONS = {
     "user": ("CREATE ROLE IF NOT EXISTS @_r", "DROP ROLE @_r", "drop user or role"),
     "rows": ("INSERT INTO @ VALUES (1, 'seed') ON CONFLICT DO NOTHING", "DELETE FROM @ WHERE id = 1", "delete rows"),
     "update_first": ("SELECT 1", "UPDATE @ SET v = v || '!'; TRUNCATE @", "delete rows"),
-    "null": ("UPDATE @ SET v = 'filled' WHERE v IS NULL", "UPDATE @ SET v = NULL", 'overwrite column "v"'),
-    "default": ("UPDATE @ SET v = 'filled' WHERE v IS NULL", "UPDATE @ SET v = DEFAULT", "overwrite"),
-    "constant": ("UPDATE @ SET v = 'filled' WHERE v = ''", "UPDATE @ SET v = ''", "overwrite"),
+    "null": ("UPDATE @ SET v = coalesce(v, 'filled')", "UPDATE @ SET v = NULL", 'overwrite column "v"'),
+    "default": ("UPDATE @ SET v = coalesce(v, 'filled')", "UPDATE @ SET v = DEFAULT", "overwrite"),
+    "constant": ("UPDATE @ SET v = trim(v)", "UPDATE @ SET v = ''", "overwrite"),
     "cascade": (
         "CREATE TABLE @_n (id INT PRIMARY KEY, v TEXT); INSERT INTO @_n SELECT * FROM @;"
         " CREATE OR REPLACE VIEW @_v AS SELECT * FROM @_n",

@@ -218,6 +218,29 @@ def test_a_definer_function_hides_rows_in_errors_too(db, reader):
         assert [row[0] for row in reader.sql(probe.replace("shown", "shown_from(0)"))] == [1], probe
 
 
+def test_a_definer_function_that_returns_a_value_hides_rows_in_from(db, reader):
+    query = "SELECT d.body FROM doc d JOIN released r ON r.id + 0 = d.id WHERE d.id = k"
+    db.sql(f"CREATE FUNCTION body_of(k INT) RETURNS TEXT LANGUAGE sql SECURITY DEFINER AS '{query}'")
+    db.sql("GRANT EXECUTE ON FUNCTION body_of TO reader")
+    assert reader.sql("SELECT b FROM body_of(2) b WHERE CAST(b AS INT) > 5") == []
+    assert reader.sql("SELECT n FROM (VALUES (1), (2)) v (n), body_of(n) b WHERE CAST(b AS INT) > 5") == [[1]]
+
+
+@pytest.mark.parametrize("explain", ["EXPLAIN", "EXPLAIN ANALYZE"])
+def test_a_plan_shows_no_value_of_a_hidden_row(db, reader, explain):
+    hidden = "(SELECT chr(10) || body FROM doc WHERE id = 2)"
+    db.sql(f"""CREATE OR REPLACE VIEW unlike AS SELECT id FROM doc WHERE body <> {hidden};
+        CREATE OR REPLACE FUNCTION is_right(guess TEXT) RETURNS BOOLEAN LANGUAGE sql SECURITY DEFINER
+        AS 'SELECT guess = {hidden}'""")
+    for right in ["SELECT ON unlike, t", "EXECUTE ON FUNCTION is_right"]:
+        db.sql(f"GRANT {right} TO reader")
+    for query in ["SELECT * FROM unlike", "SELECT is_right(CAST(v AS TEXT)) FROM t"]:
+        assert "confidential" in str(db.sql(f"{explain} {query}"))
+        plan = str(reader.sql(f"{explain} {query}"))
+        assert "Scan" in plan and "confidential" not in plan, plan
+    assert "4242" in str(reader.sql(f"{explain} SELECT id FROM t WHERE v = (SELECT max(v) + 4241 FROM t)"))
+
+
 def test_a_key_is_still_looked_up_through_a_view(db, reader):
     db.sql("CREATE VIEW opened AS SELECT id, body FROM doc WHERE is_open")
     db.sql("GRANT SELECT ON opened TO reader")

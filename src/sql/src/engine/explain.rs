@@ -17,9 +17,8 @@ pub fn plan_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
 }
 
 /// EXPLAIN ANALYZE: the plan with what its nodes took here, then what each replicaset did.
-pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>, rows: usize, elapsed: Duration) -> Vec<String> {
-    let mut out = vec![format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))];
-    out.extend(lines(&DisplayableExecutionPlan::with_metrics(&**plan).indent(false).to_string()));
+pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
+    let mut out = lines(&DisplayableExecutionPlan::with_metrics(&**plan).indent(false).to_string());
     let mut gathers = 0;
     let visited = plan.apply(&mut |node| {
         if let Some(gather) = node.downcast_ref::<GatherExec>() {
@@ -30,6 +29,26 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>, rows: usize, elapsed: Durat
     });
     debug_assert!(visited.is_ok(), "the visitor does not fail");
     out
+}
+
+/// EXPLAIN of a plan that may hold values which its user may not read: the nodes without their expressions, and without
+/// the buckets and replicasets that these chose.
+pub fn outline(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
+    let (mut text, mut left) = (String::new(), vec![(0, plan)]);
+    while let Some((depth, node)) = left.pop() {
+        let line = DisplayableExecutionPlan::new(&**node).one_line().to_string();
+        let name = if node.is::<GatherExec>() { "Gather" } else { line.split([':', '\n']).next().unwrap_or_default() };
+        text.extend(["  ".repeat(depth).as_str(), name, "\n"]);
+        left.extend(node.children().into_iter().rev().map(|child| (depth + 1, child)));
+    }
+    let mut out = lines(&text);
+    out.push("Details are not shown: they may hold values of tables that you may not read".into());
+    out
+}
+
+/// The first line of EXPLAIN ANALYZE.
+pub fn total_line(rows: usize, elapsed: Duration) -> String {
+    format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))
 }
 
 fn run_lines(gather: usize, run: &Run) -> Vec<String> {

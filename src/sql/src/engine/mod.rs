@@ -44,7 +44,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use limits::bounds::size_of_scalar;
 use limits::{counted, depth};
-use model::{Code, Error, Result, TableId, Value};
+use model::{Code, Error, Need, Result, Rights, TableId, Target, Value};
 use place::PlaceOptions;
 use plan::{once, subquery, unnest};
 pub use resolve::Output;
@@ -57,7 +57,7 @@ use session::Session;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -145,9 +145,23 @@ struct Running {
     shared: OnceLock<Arc<SharedMoments>>,
     /// The memory of rows that are parts of the query's plan.
     held: Vec<MemoryReservation>,
+    /// Whether the values of scalar subqueries have become literals of the plan.
+    has_subquery_values: AtomicBool,
 }
 
 impl Running {
+    /// Whether the plan may hold a value of a table that the user reads only through a view or a function.
+    fn has_hidden_values(&self) -> bool {
+        if !self.has_subquery_values.load(Ordering::Relaxed) || self.site.cluster.is_admin() {
+            return false;
+        }
+        let schema = &self.site.schema;
+        let is_read = |name: &String| schema.table(name).is_some_and(|table| self.tables.contains(&table.id));
+        let names = schema.table_names().into_iter().filter(is_read);
+        let needs: Vec<Need> = names.map(|name| Need { on: Target::Table(name), rights: Rights::SELECT }).collect();
+        needs.len() < self.tables.len() || schema.judge(&needs).is_err()
+    }
+
     /// From now on all parts of the query see one snapshot of each replicaset.
     fn share_moments(&self) {
         self.shared.get_or_init(|| Arc::new(SharedMoments::new(self.site.cluster.clone(), self.tables.clone())));
@@ -184,7 +198,11 @@ impl Engine {
     /// Runs a query. Dropping the future cancels it everywhere.
     pub async fn query(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<QueryOutput> {
         let limits = input.limits;
-        guarded(limits.deadline, self.run(cluster, &input, false).map(|run| run.map(|(output, _)| output))).await
+        let query = async {
+            let mut running = self.start(cluster, &input, false);
+            Ok(self.run(&mut running, &input).await?.0)
+        };
+        guarded(limits.deadline, query).await
     }
 
     /// Resolves the names of a query in place, and gives the columns of its result.
@@ -207,7 +225,7 @@ impl Engine {
             let (logical, _) = self.logical(&mut running, &input).await?;
             let plan = self.physical(&running, &logical, PlaceOptions { ship: true }).await?;
             let plan = lookups::shown(plan, &running.site).map_err(translate)?;
-            Ok(explain::plan_lines(&plan))
+            Ok(if running.has_hidden_values() { explain::outline(&plan) } else { explain::plan_lines(&plan) })
         };
         guarded(limits.deadline, explain).await
     }
@@ -216,8 +234,14 @@ impl Engine {
     pub async fn explain_analyze(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<Vec<String>> {
         let (limits, began) = (input.limits, Instant::now());
         let analyze = async {
-            let (output, plan) = self.run(cluster, &input, true).await?;
-            Ok(explain::analyzed_lines(&plan, output.row_count(), began.elapsed()))
+            let mut running = self.start(cluster, &input, true);
+            let (output, plan) = self.run(&mut running, &input).await?;
+            let mut lines = vec![explain::total_line(output.row_count(), began.elapsed())];
+            lines.extend(match running.has_hidden_values() {
+                true => explain::outline(&plan),
+                false => explain::analyzed_lines(&plan),
+            });
+            Ok(lines)
         };
         guarded(limits.deadline, analyze).await
     }
@@ -245,19 +269,20 @@ impl Engine {
             shipping_failed: Arc::default(),
             stop: input.stop.of_part(),
         };
-        Running { site: Arc::new(site), limits, tables: Vec::new(), shared: OnceLock::new(), held: Vec::new() }
+        Running {
+            site: Arc::new(site),
+            limits,
+            tables: Vec::new(),
+            shared: OnceLock::new(),
+            held: Vec::new(),
+            has_subquery_values: AtomicBool::new(false),
+        }
     }
 
     /// Runs a query once. When buckets or tables changed under it, the caller may ask again: no row has left.
-    async fn run(
-        &self,
-        cluster: Arc<dyn Cluster>,
-        input: &QueryInput,
-        analyze: bool,
-    ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
-        let mut running = self.start(cluster, input, analyze);
-        let (logical, outputs) = self.logical(&mut running, input).await?;
-        let (rows, plan) = self.execute(&running, &logical, running.limits.rows_max).await?;
+    async fn run(&self, running: &mut Running, input: &QueryInput) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
+        let (logical, outputs) = self.logical(running, input).await?;
+        let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = plan.schema();
         let columns = outputs.into_iter().zip(schema.fields());
         let columns = columns.map(|(output, field)| (output.name, types::shown_type(field))).collect();
@@ -293,6 +318,7 @@ impl Engine {
                 return Ok(plan);
             }
             running.share_moments();
+            running.has_subquery_values.store(true, Ordering::Relaxed);
             let mut values = Vec::with_capacity(subqueries.len());
             let mut bytes = 0_usize;
             for subquery in subqueries {

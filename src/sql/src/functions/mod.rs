@@ -47,7 +47,7 @@ fn names_of(line: &'static str) -> &'static str {
 const SYNTAX: [&str; 3] = ["all", "cube", "rollup"];
 
 /// Whether users may call a function. Those of arrays go by `list_...` as well, and those of JSON by `jsonb_...`.
-fn is_listed(name: &str) -> bool {
+pub fn is_listed(name: &str) -> bool {
     let is_known = |name: &str| NAMES.contains(name);
     let also =
         |prefix: &str, own: &str| name.strip_prefix(prefix).is_some_and(|rest| is_known(&format!("{own}{rest}")));

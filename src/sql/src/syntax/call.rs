@@ -15,6 +15,8 @@ use sqlparser::ast::{
 
 /// `as_numeric(value, 'type')`: a number as a decimal with all its digits; any other value as a decimal of that type.
 pub const AS_NUMERIC: &str = "as_numeric";
+/// `only_row(value, rows)`: the value if `rows` is at most 1, otherwise an error.
+pub const ONLY_ROW: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
 
@@ -109,6 +111,13 @@ pub fn parameter(at: usize) -> Value {
     Value::Placeholder(format!(":{}", at + 1))
 }
 
+/// The position of the parameter that an expression is.
+pub fn position_of(expr: &Expr) -> Option<usize> {
+    let Expr::Value(value) = expr else { return None };
+    let Value::Placeholder(name) = &value.value else { return None };
+    name.strip_prefix(':')?.parse::<usize>().ok()?.checked_sub(1)
+}
+
 /// Replaces each parameter in a function's query with what `value_of` returns for its position. The calls in the
 /// query have to be replaced before: their queries have parameters of their own.
 ///
@@ -118,10 +127,7 @@ pub fn fill(body: &mut impl walk::Tree, value_of: &mut dyn FnMut(usize) -> Resul
     impl walk::Change for Filler<'_> {
         // The value is not walked: parameters in it are those of the calling function.
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let Expr::Value(value) = &*expr
-                && let Value::Placeholder(name) = &value.value
-                && let Some(at) = name.strip_prefix(':').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1))
-            {
+            if let Some(at) = position_of(expr) {
                 *expr = (self.0)(at)?;
             }
             Ok(())

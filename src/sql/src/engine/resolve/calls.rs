@@ -19,12 +19,14 @@ use crate::engine::resolve::order::sorts_of;
 use crate::engine::resolve::outputs::Naming;
 use crate::engine::resolve::scope::{Level, Relation, Scope};
 use crate::engine::rewrite::text;
-use crate::syntax::call::{Contents, FunctionCall, builtin, expression_of, fill};
+use crate::syntax::call::{Contents, FunctionCall, builtin, expression_of, fill, position_of};
 use crate::syntax::fold;
 use crate::syntax::parts::{alias, derived, quoted, select};
 use generics::walk;
 use model::{Code, Error, Result};
-use sqlparser::ast::{CastKind, DataType, ExactNumberInfo, Expr, Query, SelectItem, TableAlias, TableFactor, Value};
+use sqlparser::ast::{
+    CastKind, DataType, ExactNumberInfo, Expr, ObjectNamePart, Query, SelectItem, TableAlias, TableFactor, Value,
+};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -40,11 +42,13 @@ impl Resolver<'_> {
         if own.has_subquery {
             self.mistaken.extend(names.qualifiers);
         }
+        let aggregated = aggregated_parameters(&value, self.is_aggregate)?;
         let mut passed = Vec::new();
         for (at, argument) in arguments.iter_mut().enumerate() {
             let contents = Contents::of(argument, self.is_aggregate);
+            let is_aggregated_column = aggregated.contains(&at) && Names::of(argument)?.reads_outer_column();
             // An aggregate makes the caller's query a grouped one, also when the function does not read it.
-            if contents.is_volatile || contents.returns_rows || contents.reads_other_rows {
+            if contents.is_volatile || contents.returns_rows || contents.reads_other_rows || is_aggregated_column {
                 let id = text(&format!("{}.{}", self.functions + 1, at + 1));
                 let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
                 passed.extend([id, std::mem::replace(argument, reference)]);
@@ -90,8 +94,7 @@ impl Resolver<'_> {
         if !contents.is_volatile && !contents.returns_rows {
             return Ok(());
         }
-        let names = Names::of(argument)?;
-        if !names.qualifiers.is_subset(&names.tables) {
+        if Names::of(argument)?.reads_outer_column() {
             let message = format!("an argument of function \"{function}\" in FROM is volatile and reads a column");
             let error = Error::new(Code::Unsupported, message);
             return Err(error.with_hint("compute the argument in a WITH query, and pass its column"));
@@ -161,6 +164,10 @@ impl Names {
         walk::change(arguments, &mut names)?;
         Ok(names)
     }
+
+    fn reads_outer_column(&self) -> bool {
+        !self.qualifiers.is_subset(&self.tables)
+    }
 }
 
 impl walk::Change for Names {
@@ -184,6 +191,43 @@ impl walk::Change for Names {
         }
         Ok(())
     }
+}
+
+/// The parameters in those aggregates of a resolved function that read no column, as in `sum(x)`. With a column of the
+/// caller in place of `x`, SQL would make it an aggregate of the caller's query.
+fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<BTreeSet<usize>> {
+    #[derive(Default)]
+    struct Operands {
+        parameters: Vec<usize>,
+        has_column: bool,
+    }
+    impl walk::Read for Operands {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.has_column |= matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+            self.parameters.extend(position_of(expr));
+            Ok(())
+        }
+    }
+    struct Aggregates<'a>(&'a dyn Fn(&str) -> bool, BTreeSet<usize>);
+    impl walk::Read for Aggregates<'_> {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            if let Expr::Function(function) = expr
+                && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
+                && function.over.is_none()
+                && (self.0)(&fold(name).text)
+            {
+                let mut operands = Operands::default();
+                walk::read(expr, &mut operands)?;
+                if !operands.has_column {
+                    self.1.extend(operands.parameters);
+                }
+            }
+            Ok(())
+        }
+    }
+    let mut aggregates = Aggregates(is_aggregate, BTreeSet::new());
+    walk::read(value, &mut aggregates)?;
+    Ok(aggregates.1)
 }
 
 /// The name of the column of a call's subquery. The planner tells subqueries apart by it, so only equal calls share it.

@@ -13,8 +13,8 @@ use crate::syntax::fold;
 use crate::syntax::parts::{alias, alone, column, derived, quoted, select};
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{
-    BinaryOperator, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query, SelectItem,
-    TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins,
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
+    Query, SelectItem, TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableWithJoins,
 };
 use std::sync::Arc;
 
@@ -83,11 +83,16 @@ impl Resolver<'_> {
         }
         match factor {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
-            TableFactor::Table { name, alias: known_as, args: Some(_), .. }
-            | TableFactor::Function { name, alias: known_as, .. } => {
+            TableFactor::Table { name, alias: known_as, args: Some(TableFunctionArgs { args, .. }), .. }
+            | TableFactor::Function { name, alias: known_as, args, .. } => {
                 let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
                 if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
                     crate::functions::check(name)?;
+                }
+                for argument in args {
+                    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument {
+                        self.laterally(before, |resolver| resolver.exprs(value))?;
+                    }
                 }
                 Ok(self.function(function.unwrap_or_default(), known_as, 1, before))
             }

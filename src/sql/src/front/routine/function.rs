@@ -11,7 +11,7 @@ use crate::front::routine::{arranged, calls_itself, names, parse, wrong_width};
 use crate::front::statement::Statement;
 use crate::front::{numbers, rights, views};
 use crate::functions;
-use crate::syntax::call::{self, AS_NUMERIC, Contents, FunctionCall, TRIM_PADDING, builtin, expression_of};
+use crate::syntax::call::{self, AS_NUMERIC, Contents, FunctionCall, ONLY_ROW, TRIM_PADDING, builtin, expression_of};
 use crate::syntax::parts::{alias, alone, column, derived, select};
 use crate::syntax::{Name, PUBLIC, fold, literal};
 use generics::walk::{self, Change};
@@ -137,6 +137,11 @@ fn call_in<'e>(expr: &'e Expr, schema: &dyn Schema) -> Option<(Arc<Routine>, &'e
     if call.over.is_some() || call.filter.is_some() || !call.within_group.is_empty() {
         return None;
     }
+    // The parser qualifies every name that SQL does not list. A bare one was written by us, and means the engine's
+    // function also when a user has given this name to another.
+    if matches!(&call.name.0[..], [ObjectNamePart::Identifier(name)] if !functions::is_listed(&fold(name).text)) {
+        return None;
+    }
     Some((function(&call.name, schema)?, arguments))
 }
 
@@ -203,7 +208,10 @@ impl Change for Expansion<'_> {
             Returns::Value(ty) => vec![(fold(&known_as.name).text, *ty)],
             Returns::Nothing => Vec::new(),
         };
-        let call = self.call(&routine, arguments)?;
+        let mut call = self.call(&routine, arguments)?;
+        if matches!(routine.returns, Returns::Value(_)) {
+            call.body = as_one_row(call.body)?;
+        }
         *factor = FunctionCall { body: with_columns(*call.body, &columns)?, ..call }.into_table(known_as);
         Ok(())
     }
@@ -323,6 +331,26 @@ pub(super) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
         return Ok(cast);
     }
     Err(Error::internal(format!("no value can be cast to {ty}")))
+}
+
+/// The query of a function that returns a value, with exactly one row: NULL if it has none, an error if it has several.
+/// No condition of the caller is pushed below the aggregate, so it is a security barrier too.
+fn as_one_row(mut body: Box<Query>) -> Result<Box<Query>> {
+    let is_plain = |value: &Expr| !Contents::of(value, &|_| false).returns_rows;
+    if expression_of(&body).is_some_and(is_plain) {
+        return Ok(body);
+    }
+    let mut query = template("SELECT first_value(f.c0), count(*) FROM (SELECT 1) AS f (c0)")?;
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+    let aggregates = select.projection.drain(..).filter_map(|item| match item {
+        SelectItem::UnnamedExpr(aggregate) => Some(aggregate),
+        _ => None,
+    });
+    select.projection = vec![SelectItem::UnnamedExpr(builtin(ONLY_ROW, aggregates))];
+    if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
+        std::mem::swap(subquery, &mut body);
+    }
+    Ok(query)
 }
 
 /// The query with these names and types of its columns.

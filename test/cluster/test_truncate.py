@@ -25,8 +25,7 @@ def fill(instance):
 
 def forget_truncation(master):
     """Leaves the master as one that died between the commit in the catalog and the truncation of its rows."""
-    code = "for _, mark in box.space._pico_truncations:pairs() do box.space._pico_truncations:delete(mark[1]) end"
-    master.eval(code)
+    master.eval("box.space._pico_truncations:delete(box.space.t.id)")
 
 
 def test_rows_written_after_a_truncate_stay(cluster):
@@ -71,7 +70,7 @@ def test_a_replica_that_becomes_master_makes_up_for_a_truncate_before_it_serves(
     forget_truncation(master)
     # What is acknowledged after it says that it is in the log of the replica too, which has more than seen it.
     fill(asked)
-    assert replica.eval("return box.space._pico_truncations:count()") == [0]
+    assert replica.eval("return box.space._pico_truncations:count(box.space.t.id)") == [0]
     # It may have read the mark before, and remember it.
     replica.kill()
     replica.start()

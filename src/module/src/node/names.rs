@@ -6,6 +6,7 @@
 
 use crate::host::Space;
 use catalog::State;
+use crud::selection::PRIMARY_INDEX_NAME;
 use model::msgpack::{Reader, write_array_len, write_str};
 use model::{AccessChange, Alteration, Code, Error, Result, SchemaChange, Table, TableId};
 use regex::Regex;
@@ -77,6 +78,10 @@ fn check_column(name: &str) -> Result<()> {
 }
 
 fn check_index(name: &str) -> Result<()> {
+    if name == PRIMARY_INDEX_NAME {
+        let message = format!("the index of the primary key is named \"{name}\" already");
+        return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
+    }
     check_printable("an index", name)
 }
 

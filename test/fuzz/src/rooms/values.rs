@@ -49,6 +49,7 @@ fn write(value: &Value, data: &[u8], ty: ColumnType) {
     let written = Cell::new(ty).write(&mut Reader::new(data), &mut out);
     let kept = match value {
         Value::Text(text) if ty == ColumnType::Varbinary => Ok(Value::Bytes(text.clone().into_bytes())),
+        Value::Text(text) if model::text::is_read_in_statements(ty) => model::text::read(text, ty),
         _ => value.clone().coerce(ty),
     };
     if value.is_null() || matches!(value, Value::Array(_)) {

@@ -23,6 +23,7 @@ mod order;
 
 use crate::cluster::{BucketRange, Schema};
 use crate::engine::plan::partitions::coalesced;
+use crate::engine::plan::projections;
 use crate::engine::plan::sorts::window_functions;
 use crate::engine::run::gather::{GatherExec, Target};
 use crate::engine::run::scan::ScanExec;
@@ -162,11 +163,14 @@ impl Placer<'_> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let keys = keys::through_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
-            if order::to_keep(&*projected).is_some() || order::to_keep(&*input).is_none() {
+            // The router drops most rows that the storages have kept under a limit: no expression may fail on those.
+            let is_too_early = spread.limit.is_some() && projections::computes(&*plan);
+            // The columns that the rows are still to be merged by must not be lost.
+            let keeps_order = order::to_keep(&*projected).is_some() || order::to_keep(&*input).is_none();
+            if keeps_order && !is_too_early {
                 // Row by row: the only node that may stand above a cut.
                 return Ok(Placed { plan: projected, place: Place::Storages(Spread { keys, ..spread }) });
             }
-            // Columns that the rows are still to be merged by would be lost.
             let gathered = self.gather(input, spread)?;
             return Ok(Placed::router(rebuild(plan, vec![gathered])?));
         }

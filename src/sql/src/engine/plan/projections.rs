@@ -27,7 +27,7 @@ pub fn pushed_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn Executio
 }
 
 /// Whether a node is a projection that computes anything, or leads to one through projections: they are moved as one.
-fn computes(node: &dyn ExecutionPlan) -> bool {
+pub fn computes(node: &dyn ExecutionPlan) -> bool {
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
         let is_plain = projection.expr().iter().all(|item| item.expr.is::<Column>() || item.expr.is::<Literal>());
         !is_plain || computes(&**projection.input())

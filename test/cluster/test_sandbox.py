@@ -197,6 +197,12 @@ def test_a_recursion_through_c_is_an_error(db, recursion):
         evaluate(db, f"local function again() {recursion} end again()")
 
 
+def test_sorts_that_failed_do_not_count_as_nested(db):
+    body = """for _ = 1, 200 do assert(select(2, pcall(table.sort, {1, 2}, function() error('no', 0) end)) == 'no') end
+    local list = {1, 3, 2} table.sort(list, function(a, b) return a > b end) return list"""
+    assert evaluate(db, body) == [3, 2, 1]
+
+
 def test_a_finalizer_that_raises_is_logged(db):
     body = """local ffi = require('ffi') ffi.cdef('struct handle { int fd; };')
     ffi.gc(ffi.new('int[1]'), function() error('closed twice') end)

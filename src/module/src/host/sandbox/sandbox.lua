@@ -15,6 +15,7 @@ jit.off(true, true)
 local sandbox = {}
 
 local LOG_LEVELS = {'error', 'warn', 'info', 'verbose', 'debug'}
+local SORT_LEVELS_MAX = 50
 
 --- The open sandboxes by their keys.
 local all = {}
@@ -168,6 +169,32 @@ rawset(string, 'gsub', function(text, pattern, replacement, count)
     return gsub(text, pattern, replacement, count)
 end)
 
+local sort = table.sort
+--- The calls of `sort` that have not returned. It stays too large after an error.
+local open_sorts = 0
+
+local function count_sorts_on_stack()
+    local count, level, frame = 0, 1, debug.getinfo(1, 'f')
+    while frame ~= nil do
+        count, level = count + (frame.func == sort and 1 or 0), level + 1
+        frame = debug.getinfo(level, 'f')
+    end
+    return count
+end
+
+--- The stack has room for thousands of levels of `sort`. But in a Tarantool that is linked with the system's libunwind,
+--- the time of an error grows with the square of the C calls that it leaves, and nothing can interrupt it.
+local function sort_with_depth_limit(...)
+    core.check_stack()
+    local outer = open_sorts < SORT_LEVELS_MAX and open_sorts or count_sorts_on_stack()
+    if outer >= SORT_LEVELS_MAX then
+        error(('stack overflow: table.sort is nested more than %d levels deep'):format(SORT_LEVELS_MAX), 2)
+    end
+    open_sorts = outer + 1
+    sort(...)
+    open_sorts = outer
+end
+
 local GLOBAL_LIBRARIES = {'coroutine', 'jit', 'math', 'os', 'string', 'table'}
 
 local function libraries(instance)
@@ -183,7 +210,7 @@ local function libraries(instance)
         os = overlay(os, {exit = function() error(('a %s does not end its instance'):format(instance.kind), 2) end}),
         socket = overlay(socket, {tcp_server = function(...) return tcp_server(instance, ...) end}),
         string = setmetatable(table.copy(string), STRING_METATABLE),
-        table = overlay(table, {sort = checking_stack(table.sort)}),
+        table = overlay(table, {sort = sort_with_depth_limit}),
     }
 end
 

@@ -108,6 +108,25 @@ def test_running_calls_finish_on_a_master_that_stops(cluster):
     assert db.sql("SELECT count(*) FROM t WHERE id BETWEEN ? AND ?", keys[0], keys[-1]) == [[4]]
 
 
+def test_procedures_that_ignore_errors_are_interrupted(workshop):
+    db = workshop.cluster(1).start()[0]
+    db.call("set_setting", "role_drain_s", 1)
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    db.sql("""CREATE PROCEDURE endless(k INT) LANGUAGE lua ON TABLE t (k) AS $$
+        local fiber = require('fiber')
+        local function loop() while true do pcall(fiber.sleep, 0.1) end end
+        fiber.new(loop)
+        require('log').info('the loop begins')
+        loop()
+    $$""")
+    with ThreadPoolExecutor() as pool:
+        called = pool.submit(Client(db).sql, "CALL endless(1)")
+        wait_until(lambda: "the loop begins" in db.log(), "the procedure")
+        begin_stop(db)
+        assert "interrupted, as the instance is stopping" in str(called.exception())
+    assert db.exit_code() == 0
+
+
 def test_a_compute_that_runs_at_most_once_finishes(cluster):
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, semantics="at_most_once")

@@ -4,12 +4,12 @@
 //! Draining   the instance refuses its own clients and claims no tasks; it still serves other instances
 //! Paused     it refuses new programs until the running ones have ended; then it hands its replicaset over
 //!            computes finish, or go back to their queues
-//! Closed     other instances are told to send nothing more; roles stop; the last requests are answered
+//! Closed     other instances are told to send nothing more; roles and procedures stop; the last requests are answered
 //! ```
 
 use crate::admin::topology;
 use crate::host::drain::{self, Phase};
-use crate::host::{Deadline, Parked, clock, fiber, setup};
+use crate::host::{Deadline, Parked, clock, fiber, setup, supervisor};
 use crate::local::notes;
 use crate::node::{self, Node};
 use crate::query::fragments;
@@ -79,6 +79,7 @@ pub fn run() -> Result<()> {
     if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
         log::warn!("stopping: {error}");
     }
+    supervisor::close_all();
     drain::await_running(Deadline::after(STEP), || true);
     hand_raft_over(node);
     stopping::flush(node, told, Deadline::after(STEP));

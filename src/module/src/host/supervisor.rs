@@ -53,6 +53,7 @@ enum Verdict {
     Busy,
     Memory,
     Ended,
+    Stopping,
 }
 
 struct Run {
@@ -159,8 +160,17 @@ impl Verdict {
                     .with_hint("keep less in Lua at a time, or raise the setting lua_memory_max_mb")
             }
             Verdict::Ended => Error::new(Code::Cancelled, "it was interrupted, as its version of the role has ended"),
+            Verdict::Stopping => Error::new(Code::Cancelled, "it was interrupted, as the instance is stopping"),
         }
     }
+}
+
+/// Closes all groups, at the end of an orderly stop. Cancelling their fibers is not enough: a loop around `pcall` would go
+/// on, and Tarantool 3 exits with a fatal error when a fiber does not end.
+pub fn close_all() {
+    OPEN.with_borrow_mut(BTreeMap::clear);
+    runs().values_mut().filter(|run| run.group.is_some()).for_each(|run| run.condemn(Verdict::Stopping));
+    end_where(|_, run| run.group.is_some());
 }
 
 fn end_where(is_meant: impl Fn(usize, &Run) -> bool) {

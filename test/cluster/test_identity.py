@@ -2,6 +2,7 @@
 
 import shutil
 
+import harness
 import ports
 import pytest
 import tarantool
@@ -142,7 +143,9 @@ def test_a_caller_that_has_not_introduced_itself_is_not_served(cluster):
         assert "serves only callers" in refusal("NOT_READY", connection.call, f"picodata.peer.{function}", ())
 
 
-def test_an_address_of_a_running_member_is_refused(cluster, workshop):
+def test_an_address_of_a_running_member_is_refused(cluster, workshop, monkeypatch):
+    """Also when the script computes for longer than the check may take, before it calls `picodata.start`."""
+    monkeypatch.setattr(harness, "START", "while os.clock() < 1 do end " + harness.START)
     options = {"cluster": "test", "peers": cluster.peers, "advertise": cluster[1].address}
     newcomer = workshop.instance(name="new", **options)
     assert newcomer.start().exit_code() == 1

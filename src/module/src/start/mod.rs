@@ -74,6 +74,8 @@ pub fn start(options: &[u8]) -> Result<()> {
         audit::open(&folder.path().join(path), &config.name)?;
     }
     let identity = identity_of(&folder, &config)?;
+    // Deadlines count from the event loop's last turn, which lies before all that the script has done so far.
+    fiber::sleep_zero();
     discover::check_advertise(&config)?;
     crate::host::error::set_place(&config.name, &folder.path().display().to_string());
     STARTED.set(true);

@@ -5,10 +5,10 @@ from decimal import Decimal
 import msgpack
 import pytest
 import tarantool
-from harness import PASSWORD
+from harness import PASSWORD, TARANTOOL
 from tarantool.error import DatabaseError
 
-ARGUMENT, WRONG_TYPE, VALUE_OUT_OF_RANGE = 20002, 20107, 20110
+INVALID_MSGPACK, ARGUMENT, WRONG_TYPE, VALUE_OUT_OF_RANGE = 20, 20002, 20107, 20110
 DECIMAL_EXT, DATETIME_EXT = 1, 4
 SQL_TEXT, SQL_INFO, DATA = 0x40, 0x42, 0x30
 
@@ -51,8 +51,14 @@ def test_a_datetime_is_a_timestamp_with_time_zone(one):
         assert one.sql("SELECT * FROM moments WHERE day = ?", moment) == found
         assert one.call("crud.get", "moments", moment)["rows"] == found
     assert one.sql("SELECT ?", tarantool.Datetime(year=1969, month=12, day=31)) == [["1969-12-31 00:00:00+00"]]
-    assert code_of(one.sql, "SELECT ?", msgpack.ExtType(DATETIME_EXT, b"\x7f" * 8)) == VALUE_OUT_OF_RANGE
-    assert code_of(one.sql, "SELECT ?", msgpack.ExtType(DATETIME_EXT, bytes(9))) == ARGUMENT
+
+    def code_for(data):
+        return code_of(one.sql, "SELECT ?", msgpack.ExtType(DATETIME_EXT, data))
+
+    assert code_for((10**14).to_bytes(8, "little")) == VALUE_OUT_OF_RANGE
+    # Newer Tarantools refuse an invalid datetime themselves.
+    codes = [VALUE_OUT_OF_RANGE, ARGUMENT] if TARANTOOL < (2, 11) else [INVALID_MSGPACK] * 2
+    assert [code_for(b"\x7f" * 8), code_for(bytes(9))] == codes
 
 
 @pytest.mark.parametrize(

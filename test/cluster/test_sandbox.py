@@ -193,8 +193,13 @@ def test_join_tells_what_became_of_a_fiber(db):
     ],
 )
 def test_a_recursion_through_c_is_an_error(db, recursion):
-    with pytest.raises(tarantool.error.DatabaseError, match="stack overflow"):
-        evaluate(db, f"local function again() {recursion} end again()")
+    # On a busy machine the watchdog could end thousands of coroutines first, with its own error.
+    db.call("set_setting", "lua_busy_max_ms", 2000)
+    try:
+        with pytest.raises(tarantool.error.DatabaseError, match="stack overflow"):
+            evaluate(db, f"local function again() {recursion} end again()")
+    finally:
+        db.call("set_setting", "lua_busy_max_ms", None)
 
 
 def test_sorts_that_failed_do_not_count_as_nested(db):

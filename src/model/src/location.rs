@@ -31,7 +31,7 @@ pub enum ValueSet {
 }
 
 fn compare(a: &Value, b: &Value) -> Ordering {
-    crate::program::order(a, b).unwrap_or(Ordering::Less)
+    crate::program::order(a, b).ok().flatten().unwrap_or(Ordering::Less)
 }
 
 /// Whether something can lie between two bounds.

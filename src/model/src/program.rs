@@ -220,7 +220,7 @@ fn binary(step: &Step, left: Result<Value>, right: Result<Value>) -> Result<Valu
         Step::IsDistinct => Ok(Value::Boolean(match (left?, right?) {
             (Value::Null, Value::Null) => false,
             (Value::Null, _) | (_, Value::Null) => true,
-            (left, right) => order(&left, &right)? != Ordering::Equal,
+            (left, right) => order(&left, &right)? != Some(Ordering::Equal),
         })),
         step => match (left?, right?) {
             (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
@@ -244,7 +244,9 @@ fn logical(left: Result<Value>, right: Result<Value>, decisive: bool) -> Result<
 
 fn known(step: &Step, left: Value, right: Value) -> Result<Value> {
     match (step, left, right) {
-        (Step::Compare(comparison), left, right) => Ok(Value::Boolean(comparison.holds(order(&left, &right)?))),
+        (Step::Compare(comparison), left, right) => {
+            Ok(order(&left, &right)?.map_or(Value::Null, |order| Value::Boolean(comparison.holds(order))))
+        }
         (Step::Concatenate, Value::Text(left), Value::Text(right)) => Ok(Value::Text(left + &right)),
         (Step::Like, Value::Text(text), Value::Text(pattern)) => is_like(&text, &pattern).map(Value::Boolean),
         (Step::DivideDecimals, left, right) => {
@@ -267,26 +269,25 @@ impl Comparison {
     }
 }
 
-/// The order of two values. NaN is equal to itself and greater than all numbers, as in queries.
-pub(crate) fn order(left: &Value, right: &Value) -> Result<Ordering> {
+/// The order of two values; None where there is none, for NaN.
+pub(crate) fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
     use Value::*;
     Ok(match (left, right) {
-        (Boolean(a), Boolean(b)) => a.cmp(b),
-        (Integer(a), Integer(b)) => a.cmp(b),
-        (Integer(a), Decimal(b)) => crate::Decimal::from(*a).cmp(b),
-        (Decimal(a), Integer(b)) => a.cmp(&crate::Decimal::from(*b)),
-        (Decimal(a), Decimal(b)) => a.cmp(b),
+        (Boolean(a), Boolean(b)) => Some(a.cmp(b)),
+        (Integer(a), Integer(b)) => Some(a.cmp(b)),
+        (Integer(a), Decimal(b)) => Some(crate::Decimal::from(*a).cmp(b)),
+        (Decimal(a), Integer(b)) => Some(a.cmp(&crate::Decimal::from(*b))),
+        (Decimal(a), Decimal(b)) => Some(a.cmp(b)),
         (Double(_), Integer(_) | Decimal(_) | Double(_)) | (Integer(_) | Decimal(_), Double(_)) => {
-            let (a, b) = as_double(left).zip(as_double(right)).ok_or_else(broken)?;
-            a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
+            as_double(left).zip(as_double(right)).and_then(|(a, b)| a.partial_cmp(&b))
         }
-        (Text(a), Text(b)) => a.cmp(b),
-        (Bytes(a), Bytes(b)) => a.cmp(b),
-        (Uuid(a), Uuid(b)) => a.cmp(b),
-        (Date(a), Date(b)) | (Time(a), Time(b)) => a.cmp(b),
-        (Timestamp(a) | TimestampTz(a), Timestamp(b) | TimestampTz(b)) => a.cmp(b),
-        (Date(a), Timestamp(b) | TimestampTz(b)) => (a * MICROS_PER_DAY).cmp(b),
-        (Timestamp(a) | TimestampTz(a), Date(b)) => a.cmp(&(b * MICROS_PER_DAY)),
+        (Text(a), Text(b)) => Some(a.cmp(b)),
+        (Bytes(a), Bytes(b)) => Some(a.cmp(b)),
+        (Uuid(a), Uuid(b)) => Some(a.cmp(b)),
+        (Date(a), Date(b)) | (Time(a), Time(b)) => Some(a.cmp(b)),
+        (Timestamp(a) | TimestampTz(a), Timestamp(b) | TimestampTz(b)) => Some(a.cmp(b)),
+        (Date(a), Timestamp(b) | TimestampTz(b)) => Some((a * MICROS_PER_DAY).cmp(b)),
+        (Timestamp(a) | TimestampTz(a), Date(b)) => Some(a.cmp(&(b * MICROS_PER_DAY))),
         _ => return Err(unfit(&Step::Compare(Comparison::Equal), right)),
     })
 }
@@ -388,7 +389,7 @@ fn quotient(a: Decimal, b: Decimal) -> Result<Decimal> {
 }
 
 fn doubles(step: &Step, a: f64, b: f64) -> Result<f64> {
-    let result = match step {
+    Ok(match step {
         Step::Add => a + b,
         Step::Subtract => a - b,
         Step::Multiply => a * b,
@@ -396,11 +397,7 @@ fn doubles(step: &Step, a: f64, b: f64) -> Result<f64> {
         Step::Divide => a / b,
         Step::Remainder => a % b,
         _ => return Err(broken()),
-    };
-    if result.is_infinite() && a.is_finite() && b.is_finite() {
-        return Err(Error::new(Code::ValueOutOfRange, "the result is out of range for DOUBLE PRECISION"));
-    }
-    Ok(result)
+    })
 }
 
 fn division_by_zero() -> Error {

@@ -46,7 +46,7 @@ function client.connect(text)
     return connection
 end
 
---- What an instance knows of the cluster. Without a leader that is old, so `silent` names the instances that do not
+--- An instance's view of the cluster. Without a leader that is old, so `silent` names the instances that do not
 -- answer now.
 function client.status(connection)
     local status = connection:call('picodata.status')

@@ -126,7 +126,7 @@ function commands.set(given)
     return say('%s is %s', given.name, value)
 end
 
--- What an expelled instance means for the rows of its replicaset. `leaves` has the names of all that are expelled.
+-- Describes the effect of an expulsion on its replicaset's rows. `leaves` has the names of all that are expelled.
 local function departure(status, instance, leaves)
     if instance.state == 'Expelled' then return 'has left already' end
     local buckets, staying, has_spare = {}, {}, false

@@ -2,7 +2,7 @@
 
 local password = {}
 
---- What PASSWORD of CREATE and ALTER USER takes in place of a password. The module makes it: Tarantool has no SASLprep,
+--- The verifier that CREATE and ALTER USER accept as a PASSWORD. The module makes it: Tarantool has no SASLprep,
 --- and its `digest.pbkdf2` ends a salt at the first zero byte.
 function password.verifier(text)
     return require('picodata.core').verifier(text)

@@ -29,7 +29,7 @@ SHOWN_MAX = 2000
 NESTED_SHARE = 0.5
 # One side has a limit that the other has not.
 LIMITS = ("LIMIT_EXCEEDED", "statement timeout", "TIMEOUT")
-# What flat queries meet by chance. Nested ones avoid all that is not supported, so each refusal of one counts.
+# Flat queries meet these by chance. Nested ones avoid all that is not supported, so each refusal of one counts.
 KNOWN_REFUSALS = (
     # Listed in docs/sql.md: a subquery in ON of an outer join, and one in LATERAL that reads tables outside of it.
     "looks at both sides",

@@ -1,6 +1,6 @@
 //! Reads the YAML files that people write: the options of an instance, and the manifest and configuration of a role.
 //!
-//! Whatever a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No error quotes a
+//! Input that a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No error quotes a
 //! value, which may be a password.
 
 use crate::yaml_spacing;

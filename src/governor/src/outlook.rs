@@ -287,7 +287,7 @@ fn forming(view: &View<'_>, arrangement: &Arrangement<'_>) -> Option<Why> {
     unfinished.or_else(|| (!arrangement.is_at_rest()).then(joining))
 }
 
-/// What a member does that is not in sync, or what keeps it from getting there.
+/// Describes the progress of a member that is not in sync, or the reason why it is blocked.
 fn catching_up(view: &View<'_>, member: &Instance) -> Why {
     let name = &member.name;
     let is_silent = view.answers(member) == Some(false);

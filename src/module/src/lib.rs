@@ -95,7 +95,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
     }
 }
 
-/// What Tarantool calls when it begins to shut down: running work ends, other instances take over what this one leads,
+/// Called by Tarantool when it begins to shut down: running work ends, other instances take over what this one leads,
 /// and worker threads leave Tarantool alone from then on. Yields.
 ///
 /// # Safety

@@ -8,7 +8,7 @@ use crate::map::{BucketRange, OwnedRange};
 use model::{BucketId, Epoch};
 use std::collections::BTreeMap;
 
-/// What happened last to the rows of some buckets here. The epoch is that of the move's destination.
+/// The last change to the rows of some buckets here. The epoch is that of the move's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     /// All rows have arrived.
@@ -110,7 +110,7 @@ mod tests {
         map
     }
 
-    /// What is missing of the buckets 1 to 10, owned in epoch 3.
+    /// The missing ranges among the buckets 1 to 10, owned in epoch 3.
     fn missing_with(received: &[(BucketId, BucketId, ())], receipts: &[(BucketId, BucketId, Receipt)]) -> String {
         let owned = OwnedRange { buckets: BucketRange::new(1, 10), replicaset: "r".into(), epoch: 3 };
         missing([&owned], &map(received), &map(receipts)).iter().map(|range| format!("[{range}]")).collect()

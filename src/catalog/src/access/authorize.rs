@@ -104,7 +104,7 @@ impl State {
         }
     }
 
-    /// What a view or a function needs itself, and whether of its owner.
+    /// The rights that a view or a function needs itself, and whether its owner has to hold them.
     fn needs_within(&self, object: &Object) -> (Vec<Need>, bool) {
         match object {
             Object::View(name) => {

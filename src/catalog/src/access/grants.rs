@@ -125,7 +125,7 @@ impl State {
         let grantees = roles(access, from)?;
         for aim in self.aims(by, what, true)? {
             let own = grantors(access, by, &aim)?;
-            // The owner takes rights back whoever granted them: there is no GRANTED BY to do it otherwise.
+            // The owner revokes rights regardless of their grantor: there is no GRANTED BY to do it otherwise.
             let takes_all = self.format >= FORMAT_7 && acts_for_owner(access, by, &aim.object);
             if takes_all && !option_only && grantees.contains(&PUBLIC) {
                 access.withheld = access.withheld.with(aim.rights.and(aim.object.default_rights()));

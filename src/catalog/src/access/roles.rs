@@ -287,7 +287,7 @@ impl State {
         option_only: bool,
         cascade: bool,
     ) -> Result<()> {
-        // Admin ends a membership whoever granted it: there is no GRANTED BY to do it otherwise.
+        // Admin revokes a membership regardless of its grantor: there is no GRANTED BY to do it otherwise.
         let takes_all = self.format >= FORMAT_7 && by.is_admin();
         for name in roles {
             let role = access.role(name)?.arc();

@@ -34,7 +34,7 @@ local function delete_grant(key)
     box.space._priv:delete(key)
 end
 
---- What a user of the cluster needs in Tarantool: our functions, to connect, and the role `public`. That comes last,
+--- The grants that a user needs in Tarantool: our functions, to connect, and the role `public`. That comes last,
 --- since each later grant would reload those of the role.
 local function rights_of(user_id, functions)
     local rights = {}

@@ -176,7 +176,7 @@ fn read_description(bytes: &[u8]) -> Result<Raised> {
     Ok(Raised { retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()?, ..error.into() })
 }
 
-/// What all Lua of this process takes, garbage included. A signal handler may ask.
+/// The memory that all Lua of this process uses, garbage included. A signal handler may ask.
 pub fn memory_bytes() -> usize {
     const COUNT_KIB: c_int = 3;
     unsafe extern "C" {

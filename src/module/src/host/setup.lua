@@ -366,7 +366,7 @@ local function on_login(name, is_known)
     -- Names that nobody has are one: they must not fill the notes.
     local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
     local delay = delay_of(key)
-    -- Whatever the password is, so that an answer without a delay tells nothing about it.
+    -- This applies to any password, so that an answer without a delay tells nothing about it.
     if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
         refuse('too many log-ins are waiting after wrong passwords: try again later')
     end

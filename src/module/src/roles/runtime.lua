@@ -14,7 +14,7 @@ local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'r
 
 local run = sandbox.run
 
---- What `init.lua` returned.
+--- The value that `init.lua` returned.
 local function role_of(key)
     return sandbox.get(key).program
 end

@@ -16,7 +16,7 @@ const FOUNDER: u64 = 1;
 /// How long the second cluster runs at most before the operator notices it.
 const NOTICED_US_MAX: u64 = 8_000_000;
 
-/// What became of the founder's data folder.
+/// The state of the founder's data folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Folder {
     #[default]

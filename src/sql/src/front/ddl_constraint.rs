@@ -1,4 +1,4 @@
-//! What can be written around a constraint's columns or condition. Constraints are checked at once, always, and with NULLs
+//! The clauses around a constraint's columns or condition. Constraints are checked at once, always, and with NULLs
 //! that differ from one another: a clause that asks for anything else is refused by name.
 //!
 //! The trees are taken apart field by field, so that a clause that a new version of the parser knows can not be forgotten.

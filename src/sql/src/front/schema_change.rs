@@ -15,7 +15,7 @@ use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// What an action needs to know beside the present schema.
+/// The context that an action needs beside the present schema.
 #[derive(Default)]
 pub(super) struct Context {
     /// The view that CREATE VIEW makes, which takes the engine to know.

@@ -148,7 +148,7 @@ pub fn expression_of(query: &Query) -> Option<&Expr> {
     }
 }
 
-/// What an expression contains that keeps it from being copied or moved into a subquery.
+/// The parts of an expression that keep it from being copied or moved into a subquery.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contents {
     /// A volatile function, also in a subquery.

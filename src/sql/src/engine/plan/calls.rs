@@ -39,7 +39,7 @@ use std::sync::{Arc, LazyLock};
 pub const WITH_ARGUMENTS: &str = "with_arguments";
 pub const ARGUMENT: &str = "argument";
 
-/// What the names of the added columns begin with.
+/// The prefix of the names of the added columns.
 const COLUMN: &str = "__argument_";
 /// An argument of more parts than these is not copied to each place that reads it.
 const COPIED_PARTS_MAX: usize = 32;
@@ -85,7 +85,7 @@ fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
 }
 
-/// What `as_numeric(value, 'type')` is for the type that the value has.
+/// The expression that replaces `as_numeric(value, 'type')`, given the type of the value.
 pub fn numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
     let from = value.get_type(schema)?;
     Ok(match exact(&from) {

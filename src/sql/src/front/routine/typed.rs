@@ -57,7 +57,7 @@ pub(super) fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn
     Ok(assigned)
 }
 
-/// What an expression does with its operands.
+/// The way in which an expression uses its operands.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     Arithmetic,

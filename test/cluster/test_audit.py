@@ -180,6 +180,25 @@ def test_work_on_another_instance_is_noted_for_its_user(watched):
     assert [line["user"] for line in found if "looked" in line.get("message", "")] == ["looker", "looker"]
 
 
+def test_a_forwarded_function_of_a_role_is_noted_for_its_caller(workshop):
+    cluster = workshop.cluster(2, audit="audit.log")
+    unaudited = cluster.add(audit=None)
+    first, second, _ = cluster.start().wait_balanced()
+    code = "function role.functions.make(name) picodata.sql('CREATE ROLE ' .. name .. '_' .. me()) end"
+    programs.deploy(first, "maker", code)
+    programs.user(first, "caller", "EXECUTE ON FUNCTION maker.make")
+
+    def asked(instance, role):
+        return wait_for(instance, "asked", index=str(wait_for(instance, "change", what=role)["index"]))
+
+    programs.Client(first, "caller", "long enough").call("role.call", "maker.make", ["everywhere"], {"on": "all"})
+    here, there = (asked(instance, f"everywhere_{instance.name}") for instance in (first, second))
+    assert (here["user"], there["user"], there["address"]) == ("caller", "caller", here["address"])
+    programs.Client(unaudited, "caller", "long enough").call("role.call", "maker.make", ["named"], {"on": second.name})
+    line = asked(second, f"named_{second.name}")
+    assert (line["user"], line.get("address")) == ("caller", None)
+
+
 @pytest.mark.parametrize("user", ["pico_service", "pico_replication"])
 def test_wrong_passwords_of_service_users_are_noted(watched, user):
     with pytest.raises(tarantool.error.DatabaseError):

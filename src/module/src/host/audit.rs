@@ -189,6 +189,13 @@ impl Client {
     pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }
+
+    /// A user whose address is not known.
+    pub fn of_user(name: &str) -> Self {
+        let mut fields = Vec::new();
+        append_field(&mut fields, "user", name);
+        Self(fields.into())
+    }
 }
 
 /// The client that the running fiber works for, while there is an audit; None for this instance's own fibers.

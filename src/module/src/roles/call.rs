@@ -3,6 +3,7 @@
 use super::Loaded;
 use crate::access;
 use crate::crud;
+use crate::host::audit::{self, Client};
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, context, random, stored_functions};
 use crate::node::{self, Node};
@@ -20,6 +21,7 @@ use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{EMPTY_ARRAY, Options, items};
 use model::{BucketId, Code, Error, InstanceName, Need, Result, Rights, RoleId, Target, nested};
 use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
@@ -43,29 +45,39 @@ enum Site {
     },
 }
 
-/// The arguments of `serve_peer`: name, arguments, site, milliseconds, and the caller.
+/// The arguments of `serve_peer`: name, arguments, site, milliseconds, the caller, and its client for the audit.
 #[derive(Deserialize)]
-struct Request<'a>(&'a str, &'a serde_bytes::Bytes, Site, u64, #[serde(default)] Option<RoleId>);
+struct Request<'a>(
+    &'a str,
+    &'a Bytes,
+    Site,
+    u64,
+    #[serde(default)] Option<RoleId>,
+    #[serde(default, borrow)] Option<&'a Bytes>,
+);
 
 fn request(name: &str, args: &[u8], site: Site, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    let (args, timeout_ms) = (serde_bytes::Bytes::new(args), (deadline.left_s() * 1e3) as u64);
+    let (args, timeout_ms) = (Bytes::new(args), (deadline.left_s() * 1e3) as u64);
+    let client = audit::client();
+    let client = client.as_ref().map(|client| Bytes::new(client.as_bytes()));
     // Older builds refuse a fifth argument.
     match node::get()?.state().format >= FORMAT_7 {
-        true => encode(&(name, args, site, timeout_ms, caller)),
+        true => encode(&(name, args, site, timeout_ms, caller, client)),
         false => encode(&(name, args, site, timeout_ms)),
     }
 }
 
-/// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller])`
+/// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller, client])`
 pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
     call.reply(&answer(&call.copy())?)
 }
 
 fn answer(request: &[u8]) -> Result<Vec<u8>> {
-    let Request(name, args, site, timeout_ms, caller) = decode(request)?;
+    let Request(name, args, site, timeout_ms, caller, client) = decode(request)?;
     let deadline = Deadline::after_ms(timeout_ms);
     let loaded = await_function(name, site == Site::Holder)?;
-    let run = || loaded.call(name, args, caller, deadline);
+    let client = client.map(|client| Client::from_bytes(client)).or_else(|| client_of(caller?));
+    let run = || audit::for_client(client.clone(), || loaded.call(name, args, caller, deadline));
     match site {
         Site::Master { bucket, is_write: false, switched } => {
             storage::get()?.run_function((bucket, switched), false, run)
@@ -75,6 +87,12 @@ fn answer(request: &[u8]) -> Result<Vec<u8>> {
         }
         Site::Named | Site::Holder => run().map_err(begun),
     }
+}
+
+/// An instance without an audit sends no client. The caller is then named in place of that instance's service user.
+fn client_of(caller: RoleId) -> Option<Client> {
+    audit::client()?;
+    node::get().ok()?.state().access.roles.get(&caller).map(|user| Client::of_user(&user.name))
 }
 
 /// The version that has a function; with `is_placed`, once it is started here.

@@ -138,6 +138,25 @@ def test_a_compute_that_runs_at_most_once_finishes(cluster):
     assert (ended(db, task)["result"], worker.exit_code()) == (worker.name, 0)
 
 
+def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
+    code = """
+    function role.start() role.is_open = true end
+    function role.stop() role.is_open = false end
+    role.tasks.use = {compute = function(task) hold(task.args[1]) return role.is_open end}"""
+    master, db = master_and_other(cluster)
+    deploy(db, "m", ROLE + code, place="masters")
+    key = next(NUMBERS)
+    task = submit(db, "m.use", None, key, semantics="at_most_once")
+    wait_until(lambda: key in notes(master, "m"), "the compute")
+    logged = len(master.log())
+    begin_stop(master)
+    wait_until(lambda: "is the master in place of this instance" in master.log()[logged:], "the handover")
+    db.sql("INSERT INTO gate VALUES (?)", key)
+    assert (ended(db, task)["result"], master.exit_code()) == (True, 0)
+    restart_stopped(cluster)
+    db.call("role.drop", "m")
+
+
 def test_a_compute_that_outlasts_the_drain_goes_on_elsewhere_without_blame(cluster):
     cluster[0].call("set_setting", "role_drain_s", 1)
     key = next(NUMBERS)

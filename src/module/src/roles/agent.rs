@@ -274,7 +274,7 @@ impl Agent {
             others.for_each(|other| other.stop());
             loaded.keep_running(&release.manifest.config, may_run)?;
             self.look_again(loaded.next_check.get());
-        } else {
+        } else if !loaded.is_finishing() {
             loaded.keep_stopped(&release.manifest.config)?;
         }
         Ok(())

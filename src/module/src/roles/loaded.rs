@@ -4,7 +4,7 @@ use super::package::Package;
 use crate::host::context::Context;
 use crate::host::script::{Arg, COMMON, Raised, Script};
 use crate::host::supervisor::{self, Group};
-use crate::host::{Deadline, audit, fiber, sandbox};
+use crate::host::{Deadline, audit, drain, fiber, sandbox};
 use crate::storage::programs::{for_clients, named};
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, Release, Trouble};
@@ -261,8 +261,14 @@ impl Loaded {
         self.calls.get() == 0 && self.connections.get() == 0
     }
 
+    /// Whether it stays started for the calls that an orderly stop lets finish. The stop hands the replicaset over first,
+    /// which ends a placement on `masters`. A role with a lease can not stay.
+    pub(super) fn is_finishing(&self) -> bool {
+        drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_exclusive()
+    }
+
     fn tell_if_drained(&self) {
-        if self.is_retiring.get() && self.is_drained() {
+        if self.is_retiring.get() && self.is_drained() || drain::is_stopping() && self.calls.get() == 0 {
             super::wake_agents();
         }
     }

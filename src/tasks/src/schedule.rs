@@ -231,7 +231,9 @@ impl Plan {
         if self.may_rewind && *period_us - now_us > CLOCK_CORRECTION_US {
             progress.rewound_from_us.insert(0, *period_us);
             progress.rewound_from_us.truncate(REWINDS_MAX);
-            *period_us = progress.gap.take().map_or(now_us, |(start_us, _)| start_us.min(now_us));
+            // A gap that has ended is that of an earlier outage: the periods after it have fired.
+            let gap = progress.gap.take().filter(|(_, end_us)| now_us < *end_us);
+            *period_us = gap.map_or(now_us, |(start_us, _)| start_us.min(now_us));
             progress.last_skipped_us.take_if(|at_us| *at_us > now_us);
         } else if let Some(from_us) =
             progress.rewound_from_us.iter().copied().filter(|from_us| *from_us <= now_us).max()

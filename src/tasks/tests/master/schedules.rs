@@ -78,7 +78,11 @@ fn a_local_time_that_is_skipped_or_comes_twice_fires_once() {
 
 /// The minutes of the periods that fire when the clock shows these seconds, one after the other.
 fn fired(missed: &str, clock: &[i64]) -> Vec<i64> {
-    let (plan, mut master) = (plan(json!({"cron": "* * * * *", "missed": missed})).unwrap(), Master::new());
+    fired_by("* * * * *", missed, clock)
+}
+
+fn fired_by(line: &str, missed: &str, clock: &[i64]) -> Vec<i64> {
+    let (plan, mut master) = (plan(json!({"cron": line, "missed": missed})).unwrap(), Master::new());
     let mut minutes = Vec::new();
     for seconds in clock {
         master.now_us = seconds * SECOND;
@@ -109,6 +113,15 @@ fn a_schedule_goes_on_after_a_clock_that_was_ahead() {
     assert_eq!(fired("last", &[60, YEAR, 70, 120, 180]), [1, YEAR / 60, 2, 3]);
     // The period that fired an hour early does not fire again.
     assert_eq!(fired("last", &[60, 3_600, 70, 120, 3_540, 3_600, 3_660]), [1, 60, 2, 59, 61]);
+}
+
+#[test]
+fn a_corrected_clock_does_not_return_to_an_earlier_outage() {
+    const HOUR: i64 = 3_600;
+    // Days 2 and 3 are an outage. On day 5 the clock is 12 hours ahead for a moment.
+    let clock = [24, 96, 120, 132, 144, 132, 144].map(|hours| hours * HOUR);
+    let days: Vec<i64> = fired_by("0 0 * * *", "last", &clock).iter().map(|minute| minute / (24 * 60)).collect();
+    assert_eq!(days, [1, 4, 5, 6, 6]);
 }
 
 #[test]

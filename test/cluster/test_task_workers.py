@@ -310,6 +310,12 @@ def test_the_limit_of_schedules_holds_for_roles(workshop):
     assert db.sql("SELECT count(next_run_at) FROM _pico_schedule") == [[1000]]
 
 
+def test_a_schedule_whose_times_are_all_skipped_has_no_next_run(db):
+    options = {"task": "w.tick", "cron": "* 2 * mar sunL", "zone": "Europe/Berlin"}
+    assert db.call("schedule.set", "never", options) == {"next_at": None}
+    db.call("schedule.drop", "never")
+
+
 def test_a_wrong_schedule_is_named(db):
     for timing, words in [
         ({"cron": "* * *"}, "3 fields"),

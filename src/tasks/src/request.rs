@@ -82,6 +82,8 @@ pub enum Request {
     ScheduleStatus(Id),
     /// Submits the task of the schedule with this cursor now. From format 7 on.
     RunSchedule(Id),
+    /// Moves the cursor of a paused schedule to the present. Answers nil. From format 7 on.
+    SkipPausedPeriods(Id),
 }
 
 impl Request {
@@ -91,7 +93,7 @@ impl Request {
             Request::Submit(task) => task.id(),
             Request::Deliver { outgoing, .. } => outgoing.link().unwrap_or(outgoing.id()),
             Request::Get(id) | Request::Cancel(id) | Request::Retry(id) | Request::Exists(id) => *id,
-            Request::ScheduleStatus(cursor) | Request::RunSchedule(cursor) => *cursor,
+            Request::ScheduleStatus(id) | Request::RunSchedule(id) | Request::SkipPausedPeriods(id) => *id,
             Request::Claim { .. } => Id::MIN,
             Request::Unclaim { at, .. } | Request::Transact { at, .. } | Request::Once { receipt: at, .. } => *at,
             Request::Extend { token, .. } | Request::Finish { token, .. } | Request::Fail { token, .. } => token.id,

@@ -53,7 +53,9 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     let plan = Plan::new(name, Arc::new(in_force), router.home_of(&schedule.submission)?)?;
     router.make_task_table(deadline)?;
     roles::change(ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) }, deadline)?;
-    call.reply(&encode(&serde_json::json!({"next_at": format_timestamp(plan.period_after(clock::wall_us()), true)}))?)
+    // A line can name only times that its zone skips.
+    let next_us = Some(plan.period_after(clock::wall_us())).filter(|at_us| *at_us < i64::MAX);
+    call.reply(&encode(&serde_json::json!({"next_at": next_us.map(|at_us| format_timestamp(at_us, true))}))?)
 }
 
 fn schedule_name(call: &Call<'_>) -> Result<String> {
@@ -76,8 +78,26 @@ pub fn pause_schedule(call: &mut Call<'_>) -> Result<()> {
 
 /// `schedule.resume(name)`
 pub fn resume_schedule(call: &mut Call<'_>) -> Result<()> {
-    let name = schedule_name(call)?;
-    roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, Deadline::after(TIMEOUT_DEFAULT))
+    let (name, deadline) = (schedule_name(call)?, Deadline::after(TIMEOUT_DEFAULT));
+    skip_paused_periods(&name, deadline)?;
+    roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, deadline)
+}
+
+/// The catalog does not record when a pause ended. A master that was down during the pause would therefore take its
+/// periods for missed ones, unless it has skipped them before the schedule is resumed.
+fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
+    let (node, router) = (node::get()?, router::get()?);
+    node.catch_up(deadline)?;
+    let state = node.state();
+    if !state.programs.paused_schedules.contains(name) {
+        return Ok(());
+    }
+    // A schedule whose table or zone is missing has no master that could be asked.
+    let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
+    match router.ask(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
+        Err(error) if error.code != Code::NoSuchTask => Err(error.about(format!("schedule \"{name}\" stays paused"))),
+        _ => Ok(()),
+    }
 }
 
 /// `schedule.run(name)`: returns `{id=, state=}`.

@@ -82,8 +82,9 @@ impl Exchange {
         let mut claimed = Ok(Vec::new());
         while is_there() {
             claimed = self.gather(claim, true).or_else(|failure| match retry::next(failure, false) {
-                Next::Fail(error) => Err(error),
-                Next::Wait { .. } => Ok(Vec::new()),
+                // A replicaset that has been down for long fails with `Timeout`. The others may still get tasks.
+                Next::Fail(error) if error.code != Code::Timeout => Err(error),
+                Next::Fail(_) | Next::Wait { .. } => Ok(Vec::new()),
             });
             let is_open = |target: &Rc<Target>| !self.watched.borrow().contains(&target.replicaset);
             // A master may have answered while this worker asked another.

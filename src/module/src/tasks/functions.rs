@@ -7,7 +7,7 @@ use crate::access;
 use crate::crud::atomic;
 use crate::host::drain::{self, Work};
 use crate::host::side_by_side::{self, Task};
-use crate::host::{Call, Deadline, session};
+use crate::host::{Call, Deadline, fiber, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::router::{self, Master, Target, tasks::call_master};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
@@ -98,12 +98,14 @@ fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     loop {
         let until = deadline.min(Deadline::after_ms(WAIT_ROUND_MS));
         match await_end_until(id, by, until) {
-            Err(error) if error.code == Code::Timeout && until < deadline && !is_there() => {
-                return Err(drain::stopping());
-            }
-            Err(error) if error.code == Code::Timeout && until < deadline => {}
+            Err(error) if error.code == Code::Timeout && !fiber::is_cancelled() && until < deadline => {}
             answer => return answer,
         }
+        if !is_there() {
+            return Err(drain::stopping());
+        }
+        // A round fails without yielding when the task's replicaset has been down for long.
+        router::get()?.changed.wait(until);
     }
 }
 

@@ -166,6 +166,13 @@ impl Job {
                 let plan = timetable::plan_of(part, *cursor)?;
                 plan.run_now(part, &timetable::usual_policy(&state, &plan))?
             }
+            Request::SkipPausedPeriods(cursor) => {
+                let plan = timetable::plan_of(part, *cursor)?;
+                if plan.is_paused {
+                    plan.fire(part, &timetable::usual_policy(&state, &plan))?;
+                }
+                return Ok(nothing(()));
+            }
             Request::Claim { .. } | Request::Run(_) | Request::Finish { .. } => {
                 return Err(Error::internal("no change"));
             }

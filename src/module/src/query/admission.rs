@@ -5,7 +5,7 @@
 
 use super::schema::{self, CatalogSchema};
 use crate::access::Asker;
-use catalog::access::Permits;
+use catalog::access::{Identity, Permits};
 use model::{Code, Error, Need, Result, Rights, TableId};
 use sql::cluster::NeedsIn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,6 +25,24 @@ struct Admitted {
 
 fn current() -> Result<Arc<CatalogSchema>> {
     schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))
+}
+
+/// An administrator has all rights, but a view or a SECURITY DEFINER function still reads with those of its owner.
+///
+/// Errors: `AccessDenied`. Other faults of the statement are left to its execution.
+fn check_owners(needs: NeedsIn<'_>) -> Result<()> {
+    let Some(schema) = schema::current() else { return Ok(()) };
+    let state = &schema.state;
+    if state.schema.views.is_empty() && state.schema.routines.is_empty() {
+        return Ok(());
+    }
+    for need in needs(&*schema).unwrap_or_default() {
+        match state.authorize(&Identity::admin(), &[need]) {
+            Err(error) if error.code == Code::AccessDenied => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 impl Admission {
@@ -66,7 +84,7 @@ impl Admission {
     ///
     /// Errors: those of `needs` and of `Asker::authorize`.
     pub fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
-        let Some(user) = self.restricted() else { return Ok(()) };
+        let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
         let schema = Arc::new(current()?.seen_by(&user.identity));
         let needs = needs(&*schema)?;

@@ -303,7 +303,8 @@ impl Execution<'_> {
 
     /// A statement that changes nothing unless `check` accepts the rows of its RETURNING.
     pub(super) async fn checked_statement(&self, statement: &Statement, check: RowCheck<'_>) -> Result<Answer> {
-        if !self.cluster.is_admin() {
+        // A procedure's statements are admitted as they run.
+        if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.cluster.admit(&|schema| rights::needs(statement, schema))?;
         }
         match statement {

@@ -41,15 +41,20 @@ pub fn translate(error: DataFusionError) -> Error {
         {
             inside_lateral("a subquery that reads another table's columns can not be read in this part of the query")
         }
+        DataFusionError::NotImplemented(message)
+            if message.starts_with("Unsupported LIMIT") || message.starts_with("Unsupported OFFSET") =>
+        {
+            Error::new(Code::Unsupported, "LIMIT or OFFSET of a value that is not constant is not supported")
+        }
         DataFusionError::NotImplemented(message) => Error::new(Code::Unsupported, first_line(message)),
         DataFusionError::Plan(message) => plan(message),
         DataFusionError::Execution(message) => execution(message),
         DataFusionError::Internal(message) if message.starts_with("Failed to coerce") => plan(message),
         DataFusionError::Internal(message) if message.starts_with("Cannot run range queries") => Error::new(
             Code::Unsupported,
-            "a window whose frame goes by values can not be ordered by a value of this type, such as an INTERVAL",
+            "a window whose frame goes by values can not be ordered by a value of this type, such as an INTERVAL or a TIME",
         )
-        .with_hint("order by a number, a text, a date or a time, or give the frame in ROWS"),
+        .with_hint("order by a number, a date or a timestamp, or give the frame in ROWS"),
         DataFusionError::Internal(message) if message.starts_with("Unexpected empty work table") => Error::new(
             Code::Unsupported,
             "a recursive query that reads itself in a subquery which stands for a value is not supported",
@@ -132,7 +137,7 @@ fn schema(error: &SchemaError) -> Error {
 /// A subquery reads what is two levels away.
 fn inside_lateral(message: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, message)
-        .with_hint("LATERAL reads the tables right before it: write CROSS JOIN LATERAL (...) behind them, or a join without LATERAL")
+        .with_hint("LATERAL reads the tables right before it: write CROSS JOIN LATERAL (...) behind them, or a join without LATERAL. unnest of a column belongs in the select list")
 }
 
 fn plan(message: &str) -> Error {
@@ -155,6 +160,11 @@ fn plan(message: &str) -> Error {
     if let Some((name, _)) = function.and_then(|rest| rest.split_once(" failed to match")) {
         let name = name.trim_matches('\'');
         return Error::new(Code::WrongType, format!("function \"{name}\" does not take values of these types"));
+    }
+    if message.starts_with("Cannot automatically convert") && message.ends_with("to Null") {
+        let error =
+            Error::new(Code::WrongType, "a column that is a bare NULL has no type, and can not take other values");
+        return error.with_hint("in the first term of WITH RECURSIVE, write CAST(NULL AS type)");
     }
     if message.contains("No value found for placeholder") {
         return no_value();

@@ -20,6 +20,7 @@ use crate::engine::plan::limits::StopAtLimits;
 use crate::engine::plan::meaning;
 use crate::engine::plan::ordered;
 use crate::engine::plan::partitions::OnePartition;
+use crate::engine::plan::recursive::Widened;
 use crate::engine::plan::simplify::SimplifiedRightly;
 use crate::engine::plan::sort_keys::KeepsSortKeys;
 use crate::engine::plan::sorts::PlanSorts;
@@ -180,13 +181,20 @@ impl Session {
         query: &Query,
         params: &[Value],
     ) -> Result<(LogicalPlan, Vec<Output>)> {
-        let scans = Arc::new(AtomicU32::new(0));
-        let names = Names { state: &self.state, schema: schema.clone(), scans, params };
-        let mut query = Box::new(query.clone());
-        let outputs = self.resolve(&**schema, &mut query)?;
-        volatile::computed_once(&mut query, &|name| self.is_aggregate(name))?;
-        respell(&mut query)?;
-        let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query)).map_err(translate)?;
+        let mut widened = Widened::default();
+        let (plan, outputs) = loop {
+            let scans = Arc::new(AtomicU32::new(0));
+            let names = Names { state: &self.state, schema: schema.clone(), scans, params };
+            let mut query = Box::new(query.clone());
+            let outputs = self.resolve(&**schema, &mut query)?;
+            volatile::computed_once(&mut query, &|name| self.is_aggregate(name))?;
+            respell(&mut query)?;
+            widened.apply(&mut query)?;
+            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query)).map_err(translate)?;
+            if !widened.add_from(&plan)? {
+                break (plan, outputs);
+            }
+        };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
         let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
         let plan = calls::bind(plan).map_err(translate)?;

@@ -143,8 +143,12 @@ fn parameters(source: &mut Source) -> Result<Vec<Parameter>> {
         let at = source.here();
         source.take_word("IN");
         if let Some(mode) = ["OUT", "INOUT", "VARIADIC"].into_iter().find(|mode| source.is_word(mode)) {
-            let error = source.unsupported(&format!("{mode} parameters"), at);
+            let error = source.unsupported(&format!("a parameter with {mode}"), at);
             return Err(error.with_hint("declare RETURNS TABLE (...) and use RETURN QUERY"));
+        }
+        if matches!(source.parser.peek_nth_token_ref(1).token, Token::Comma | Token::RParen) {
+            let error = source.unsupported("a parameter without a name", at);
+            return Err(error.with_hint("write a name and a type; the body can still use $1"));
         }
         let (name, ty) = (source.name()?.text, data_type(source)?);
         let mut default = None;

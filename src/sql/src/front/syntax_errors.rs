@@ -9,6 +9,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Subqueries inside one another that are parsed again to find an error.
 const SUBQUERIES_MAX: usize = 4;
+/// Tokens behind SEARCH or CYCLE among which the SET of that clause is looked for.
+const CYCLE_TOKENS_MAX: usize = 32;
 
 /// The error to report for a statement at which `parser` has stopped.
 pub(super) fn explain(error: Error, text: &str, parser: Parser<'_>, recursion_max: usize) -> Error {
@@ -40,7 +42,14 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
         (Token::Placeholder(_), sign @ (Token::Pipe | Token::Ampersand)) if keyword(tokens.get(2)) == K::ARRAY => {
             refuse(&format!("the JSON operator ?{sign}"), JSON_KEYS)
         }
+        (Token::RParen, Token::Word(word))
+            if matches!(word.keyword, K::SEARCH | K::CYCLE)
+                && tokens.iter().take(CYCLE_TOKENS_MAX).any(|token| keyword(Some(token)) == K::SET) =>
+        {
+            refuse("SEARCH or CYCLE in WITH RECURSIVE", "keep the path in an array column, and compare with = ANY")
+        }
         _ => match [0, 1, 2].map(|at| keyword(tokens.get(at))) {
+            [K::GROUP, K::BY, K::DISTINCT] => refuse("GROUP BY DISTINCT", "list the GROUPING SETS once each"),
             [K::FOR, K::UPDATE, _] => refuse("FOR UPDATE", NO_LOCKS),
             [K::FOR, K::SHARE, _] => refuse("FOR SHARE", NO_LOCKS),
             [K::FOR, K::NO, K::KEY] => refuse("FOR NO KEY UPDATE", NO_LOCKS),

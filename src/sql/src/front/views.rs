@@ -203,7 +203,8 @@ pub(super) fn behind_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
 pub(super) fn without_rows(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
-    probe.fetch = None;
+    // These are refused by the engine, and a view with them could never be read.
+    probe.fetch = probe.fetch.take().filter(|fetch| fetch.with_ties || fetch.percent);
     Ok(probe)
 }
 

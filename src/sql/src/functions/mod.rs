@@ -54,6 +54,11 @@ pub fn is_listed(name: &str) -> bool {
     is_known(name) || SYNTAX.contains(&name) || also("list_", "array_") || also("jsonb_", "json_") || name == "to_jsonb"
 }
 
+/// Whether a function that is no aggregate can have OVER.
+pub fn is_window_function(name: &str) -> bool {
+    aggregates::WINDOWS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
+}
+
 /// The listed name that `list_...` stands for; None for any other name.
 pub fn array_name(name: &str) -> Option<String> {
     let own = format!("array_{}", name.strip_prefix("list_")?);

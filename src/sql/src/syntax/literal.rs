@@ -23,8 +23,9 @@ pub fn constant(expr: &Expr) -> Option<Result<Value>> {
             _ => None,
         },
         Expr::TypedString(TypedString { data_type, value, .. }) => {
-            let ast::Value::SingleQuotedString(text) = &value.value else { return None };
-            Some(crate::syntax::types::column_type(data_type).and_then(|ty| Value::Text(text.clone()).coerce(ty)))
+            let ast::Value::SingleQuotedString(written) = &value.value else { return None };
+            let ty = crate::syntax::types::column_type(data_type);
+            Some(ty.and_then(|ty| text::assigned(Value::Text(written.clone()), ty)))
         }
         _ => None,
     }

@@ -12,6 +12,7 @@ pub mod concat;
 pub mod convert;
 mod date_trunc;
 mod floating;
+mod interval_average;
 pub mod intervals;
 mod json;
 pub mod json_made;

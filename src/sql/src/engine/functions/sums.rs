@@ -1,10 +1,12 @@
 //! SUM and AVG that are exact: over integers and decimals, sums are kept in 128 bits and what does not fit is an error, where the
 //! engine's own wrap around; averages of decimals have as many digits as quotients have.
 //!
-//! Floats are added up by `floating`, and what else there is by the engine's own functions. A partial state is the sum and the
-//! number of values, or for DISTINCT the list of values.
+//! Floats are added up by `floating`, intervals are averaged by `interval_average`, and the rest is left to the engine's own
+//! functions. A partial state is the sum and the number of values, or for DISTINCT the list of values.
 
+use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::quotient;
+use crate::engine::functions::interval_average::{self, INTERVAL};
 use crate::engine::functions::{floating, out_of_range, wrong_types};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array, ListArray};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Int64Type};
@@ -13,16 +15,25 @@ use datafusion::functions_aggregate::average::Avg;
 use datafusion::functions_aggregate::sum::Sum;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::format_state_name;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, Coercion, EmitTo, GroupsAccumulator, Signature, TypeSignature,
+    TypeSignatureClass,
+};
 use datafusion::scalar::ScalarValue;
+use model::{Code, Error};
 use std::collections::HashSet;
 use std::sync::Arc;
 
 const PRECISION: u8 = 38;
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
-    let make = |kind| Arc::new(AggregateUDF::from(Exact { kind, sum: Sum::new(), avg: Avg::new() }));
-    vec![make(Kind::Sum), make(Kind::Average)]
+    let make =
+        |kind, signature| Arc::new(AggregateUDF::from(Exact { kind, signature, sum: Sum::new(), avg: Avg::new() }));
+    let mut averaged = Avg::new().signature().clone();
+    if let TypeSignature::OneOf(arguments) = &mut averaged.type_signature {
+        arguments.push(TypeSignature::Coercible(vec![Coercion::new_exact(TypeSignatureClass::Interval)]));
+    }
+    vec![make(Kind::Sum, Sum::new().signature().clone()), make(Kind::Average, averaged)]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -35,6 +46,7 @@ enum Kind {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Exact {
     kind: Kind,
+    signature: Signature,
     sum: Sum,
     avg: Avg,
 }
@@ -72,6 +84,10 @@ impl Exact {
 
     fn finish_of(&self, fields: &[FieldRef]) -> Option<Finish> {
         fields.first().and_then(|field| self.finish(field.data_type()))
+    }
+
+    fn averages_intervals(&self, fields: &[FieldRef]) -> bool {
+        self.kind == Kind::Average && fields.first().is_some_and(|field| *field.data_type() == INTERVAL)
     }
 
     /// What floats are added up for; None for other values.
@@ -143,7 +159,7 @@ impl AggregateUDFImpl for Exact {
     }
 
     fn signature(&self) -> &Signature {
-        self.inner().signature()
+        &self.signature
     }
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
@@ -153,6 +169,7 @@ impl AggregateUDFImpl for Exact {
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
         match types.first().and_then(|ty| self.finish(ty)) {
             Some(finish) => Ok(finish.result),
+            None if types == [INTERVAL] => Ok(INTERVAL),
             None => self.inner().return_type(types),
         }
     }
@@ -160,6 +177,9 @@ impl AggregateUDFImpl for Exact {
     fn state_fields(&self, args: StateFieldsArgs) -> DfResult<Vec<FieldRef>> {
         if self.of_floats(args.input_fields, args.is_distinct).is_some() {
             return Ok(floating::state_fields(args.name));
+        }
+        if self.averages_intervals(args.input_fields) {
+            return Ok(interval_average::state_fields(args.name));
         }
         let Some(finish) = self.finish_of(args.input_fields) else { return self.inner().state_fields(args) };
         let sum = finish.state_type();
@@ -177,6 +197,12 @@ impl AggregateUDFImpl for Exact {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
             return Ok(floating::accumulator(kind));
         }
+        if self.averages_intervals(args.expr_fields) {
+            return match args.is_distinct {
+                true => Err(wrap(Error::new(Code::Unsupported, "avg of DISTINCT intervals is not supported"))),
+                false => Ok(Box::new(interval_average::Average::default())),
+            };
+        }
         match self.finish_of(args.expr_fields) {
             None => self.inner().accumulator(args),
             Some(finish) if args.is_distinct => Ok(Box::new(Distinct { finish, values: HashSet::new() })),
@@ -190,6 +216,7 @@ impl AggregateUDFImpl for Exact {
         }
         match self.finish_of(args.expr_fields) {
             Some(_) => self.accumulator(args),
+            None if self.averages_intervals(args.expr_fields) => self.accumulator(args),
             None => self.inner().create_sliding_accumulator(args),
         }
     }
@@ -200,7 +227,7 @@ impl AggregateUDFImpl for Exact {
         }
         match self.finish_of(args.expr_fields) {
             Some(_) => !args.is_distinct,
-            None => self.inner().groups_accumulator_supported(args),
+            None => !self.averages_intervals(args.expr_fields) && self.inner().groups_accumulator_supported(args),
         }
     }
 

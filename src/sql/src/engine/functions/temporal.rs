@@ -188,7 +188,7 @@ fn divided(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 
 /// An interval of which each part was computed by itself: fractions of months become days, fractions of days become time, and
 /// whole days of these go back to the days.
-fn carried(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+pub fn carried(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     let in_range = |value: f64, max: f64| (value.is_finite() && value.abs() <= max).then_some(value);
     // What is a whole number but for the rounding of doubles is taken as one.
     let settled = |value: f64| (value * 1e6).round_ties_even() / 1e6;

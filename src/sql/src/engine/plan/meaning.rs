@@ -39,6 +39,7 @@ use crate::engine::plan::compared::{
 };
 use crate::engine::plan::floats;
 use crate::engine::plan::guards;
+use crate::engine::plan::offsets;
 use crate::engine::plan::sets;
 use crate::engine::plan::unnest::{refreshed, same_values, subquery_of};
 use crate::engine::types::mark_of;
@@ -129,7 +130,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             expr if is_sort => renamed(expr)?.transform_data(|expr| Ok(by_length(expr, &schema))),
             expr => renamed(expr),
         })?;
-        let node = node.map_data(LogicalPlan::recompute_schema)?;
+        let node = node.map_data(LogicalPlan::recompute_schema)?.transform_data(offsets::with_wider_keys)?;
         match node.data {
             LogicalPlan::Union(union) => Ok(Transformed::yes(LogicalPlan::Union(sets::united(union)?))),
             LogicalPlan::RecursiveQuery(query) => {

@@ -6,6 +6,8 @@ use crate::engine::resolve::order::read_in_order;
 use crate::engine::resolve::outputs::{Naming, no_values};
 use crate::engine::resolve::scope::{Level, ambiguous, with_nearest};
 use crate::engine::resolve::select::bare;
+use crate::engine::rewrite::text;
+use crate::functions;
 use crate::syntax::PUBLIC;
 use crate::syntax::call::FunctionCall;
 use crate::syntax::fold;
@@ -36,6 +38,9 @@ impl Resolver<'_> {
         }
         if let Some(expr) = self.output_called(name)? {
             return Ok(expr);
+        }
+        if name == "current_schema" {
+            return Ok(text(PUBLIC));
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{name}\" does not exist"));
         let columns = self.levels.iter().flat_map(|level| &level.scopes).flat_map(|scope| &scope.columns);
@@ -222,20 +227,36 @@ impl Names<'_, '_> {
         }
     }
 
-    /// The planner forgets what only an aggregate can heed.
+    /// The planner ignores clauses that a function has no use for.
     fn check_clauses(&self, function: &Function) -> Result<()> {
-        let FunctionArguments::List(list) = &function.args else { return Ok(()) };
-        let is_ordered = list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
-        let has_clause = is_ordered
-            || list.duplicate_treatment.is_some()
-            || function.filter.is_some()
-            || !function.within_group.is_empty();
-        let is_aggregate = || (self.resolver.is_aggregate)(&last_of(&function.name));
-        if !has_clause || function.over.is_some() || is_aggregate() {
+        let list = if let FunctionArguments::List(list) = &function.args { Some(list) } else { None };
+        let clauses = list.map_or(&[][..], |list| &list.clauses[..]);
+        let is_ordered = clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
+        let duplicates = list.and_then(|list| list.duplicate_treatment);
+        let is_distinct = duplicates == Some(DuplicateTreatment::Distinct);
+        let is_star = |arg: &FunctionArg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::Wildcard));
+        let is_in_group = !function.within_group.is_empty();
+        let name = last_of(&function.name);
+        let is_window = function.over.is_some() && functions::is_window_function(&name);
+        let is_aggregate = !is_window && (self.resolver.is_aggregate)(&name);
+        let fault = if is_aggregate && is_in_group && is_ordered {
+            "can not have both ORDER BY and WITHIN GROUP"
+        } else if is_distinct && is_in_group && ["mode", "percentile_disc"].contains(&name.as_str()) {
+            "takes no DISTINCT"
+        } else if is_distinct && list.is_some_and(|list| list.args.iter().any(is_star)) {
+            "can not have DISTINCT with *"
+        } else if is_aggregate {
             return Ok(());
-        }
-        let message = format!("{} is no aggregate: it takes no DISTINCT, FILTER or ORDER BY", function.name);
-        Err(Error::new(Code::InvalidStatement, message))
+        } else if is_in_group && functions::is_window_function(&name) {
+            return Err(Error::new(Code::Unsupported, format!("{name} with WITHIN GROUP is not supported")));
+        } else if is_distinct || is_ordered || is_in_group || (function.filter.is_some() && !is_window) {
+            "is no aggregate: it takes no DISTINCT, FILTER or ORDER BY"
+        } else if !is_window && (function.over.is_some() || function.null_treatment.is_some()) {
+            "is no window function or aggregate: it takes no OVER, IGNORE NULLS or RESPECT NULLS"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(Code::InvalidStatement, format!("{} {fault}", function.name)))
     }
 
     /// `count(a)` of a table a is `count(a.*)`.

@@ -81,6 +81,7 @@ impl Resolver<'_> {
         if let Some(scope) = self.call_in_from(factor, before)? {
             return Ok(scope);
         }
+        without_lateral_before_unnest(factor);
         match factor {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
             TableFactor::Table { name, alias: known_as, args: Some(TableFunctionArgs { args, .. }), .. }
@@ -211,6 +212,9 @@ impl Resolver<'_> {
             return error.with_hint("there are no schemas: write the name of the table alone");
         }
         let error = Error::new(Code::NoSuchTable, format!("table \"{name}\" does not exist"));
+        if name == "only" {
+            return error.with_hint("ONLY is not supported, and tables do not inherit: leave it out");
+        }
         let known = self.schema.table_names();
         with_nearest(error, name, known.iter().map(String::as_str))
     }
@@ -253,6 +257,28 @@ impl Resolver<'_> {
         both.columns.retain(|column| !names.contains(&column.name));
         both.columns.splice(0..0, common);
         Ok(both)
+    }
+}
+
+/// `LATERAL unnest(...)` is `unnest(...)`, but the parser takes it for a call of another function.
+fn without_lateral_before_unnest(factor: &mut TableFactor) {
+    let TableFactor::Function { name, args, alias, .. } = factor else { return };
+    if !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == "unnest") {
+        return;
+    }
+    let array = |arg: &FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(array)) => Some(array.clone()),
+        _ => None,
+    };
+    if let Some(array_exprs) = args.iter().map(array).collect::<Option<Vec<Expr>>>().filter(|all| !all.is_empty()) {
+        let alias = alias.take();
+        *factor = TableFactor::UNNEST {
+            alias,
+            array_exprs,
+            with_offset: false,
+            with_offset_alias: None,
+            with_ordinality: false,
+        };
     }
 }
 

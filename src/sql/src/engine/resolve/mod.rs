@@ -14,6 +14,7 @@
 //! | `GROUP BY 1`, `ORDER BY total`          | the expression, the column of the result                       |
 //! | `GROUP BY` a primary key                | with the table's other columns that are asked for              |
 //! | `a.* IS NULL`, `count(a.*)`             | `("a"."x", "a"."y") IS NULL`, a count of a column that is never NULL |
+//! | `OVER w`, `OVER (w ORDER BY a)`         | with the definition of the window                              |
 //! | columns of one name in a result         | names of their own                                             |
 //! | FROM a query with ORDER BY alone        | with its ORDER BY, also in `array_agg` and the like            |
 //!
@@ -30,6 +31,7 @@ mod places;
 mod rename;
 mod scope;
 mod select;
+mod windows;
 mod with;
 
 use crate::cluster::Schema;
@@ -54,6 +56,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         hidden: Vec::new(),
         defined: Vec::new(),
         operands: 0,
+        recursive: BTreeSet::new(),
         once: 0,
         functions: 0,
         mistaken: BTreeSet::new(),
@@ -76,6 +79,8 @@ struct Resolver<'a> {
     defined: Vec<Defined>,
     /// Operands of the set operation that is being resolved.
     operands: usize,
+    /// Planned names of all queries of WITH RECURSIVE so far. They differ, so that a plan can be matched with its text.
+    recursive: BTreeSet<String>,
     /// Parts of WITH that run once.
     once: usize,
     /// Calls of users' functions whose queries the place is in.
@@ -110,6 +115,7 @@ impl Resolver<'_> {
                 outputs
             }
         };
+        self.sort_returned_rows(query, &outputs);
         self.exprs(&mut query.limit_clause)?;
         self.check_by_row("LIMIT", &query.limit_clause)?;
         self.exprs(&mut query.fetch)?;
@@ -131,6 +137,9 @@ impl Resolver<'_> {
                 values.rows.iter_mut().try_for_each(|row| self.exprs(&mut row.content))?;
                 let width = values.rows.first().map_or(0, |row| row.content.len());
                 Ok((0..width).map(|at| Output::as_planned(labels::value_column(at))).collect())
+            }
+            SetExpr::Table(_) => {
+                Err(Error::new(Code::Unsupported, format!("{body} is not supported")).with_hint("write SELECT * FROM"))
             }
             other => Err(Error::new(Code::Unsupported, format!("{other} within a query is not supported"))),
         }

@@ -3,9 +3,12 @@
 //! `SELECT ... FROM (SELECT ... ORDER BY x) q` is ordered by `q.x`, so that a LIMIT takes the first rows, and so is what
 //! aggregates like `array_agg` and windows without an order of their own read. Where something else is joined there is no order.
 
+use crate::engine::resolve::Resolver;
+use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{Level, Relation};
+use crate::syntax::call::Contents;
 use crate::syntax::fold;
-use crate::syntax::parts::{column, quoted};
+use crate::syntax::parts::{self, alias, alone, column, derived, quoted};
 use sqlparser::ast::{
     Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, ObjectNamePart, OrderByExpr, OrderByKind,
     OrderByOptions, Query, SelectItem, SetExpr, WindowType,
@@ -52,6 +55,35 @@ pub fn sorts_of(query: &mut Query) -> Vec<Sort> {
         found.push((name, sort.options));
     }
     found
+}
+
+impl Resolver<'_> {
+    /// Moves the ORDER BY of a resolved SELECT with a set-returning function to a query around it, if it has keys that
+    /// are not in the result: the planner can not add columns behind such a function.
+    pub fn sort_returned_rows(&self, query: &mut Query, outputs: &[Output]) {
+        let (SetExpr::Select(select), Some(_)) = (&*query.body, &query.order_by) else { return };
+        let returns_rows = |item: &SelectItem| match item {
+            SelectItem::ExprWithAlias { expr, .. } => Contents::of(expr, self.is_aggregate).returns_rows,
+            _ => false,
+        };
+        if select.distinct.is_some() || !select.projection.iter().any(returns_rows) {
+            return;
+        }
+        let mut inner = Query { order_by: query.order_by.clone(), ..parts::query((*query.body).clone()) };
+        let sorts = sorts_of(&mut inner);
+        if sorts.iter().all(|(name, _)| outputs.iter().any(|output| output.planned == *name)) {
+            return;
+        }
+        let table = self.planned("__rows", &[]);
+        let items = outputs.iter().map(|output| SelectItem::UnnamedExpr(column(&table, &output.planned))).collect();
+        let sort =
+            |(name, options): &Sort| OrderByExpr { expr: column(&table, name), options: *options, with_fill: None };
+        if let Some(order_by) = &mut query.order_by {
+            order_by.kind = OrderByKind::Expressions(sorts.iter().map(sort).collect());
+        }
+        inner.order_by = None;
+        query.body = parts::select(items, vec![alone(derived(inner, alias(&table), false))], None).body;
+    }
 }
 
 impl Relation {

@@ -21,18 +21,18 @@ impl Resolver<'_> {
     pub fn select(
         &mut self,
         select: &mut Select,
-        order_by: Option<&mut Option<OrderBy>>,
+        mut order_by: Option<&mut Option<OrderBy>>,
         naming: Naming<'_>,
     ) -> Result<Vec<Output>> {
         let scope = self.from(&mut select.from)?;
         self.levels.push(Level::of(scope));
+        self.expand_windows(select, order_by.as_deref_mut().and_then(Option::as_mut))?;
         let mut columns = self.columns(std::mem::take(&mut select.projection))?;
         if matches!(select.distinct, Some(Distinct::On(_))) {
             columns.iter_mut().for_each(|column| hide_number(&mut column.expr));
         }
         self.exprs(&mut select.selection)?;
         self.check_no_window("WHERE", &select.selection)?;
-        self.exprs(&mut select.named_window)?;
         let level = self.levels.last_mut().ok_or_else(|| Error::internal("a query has no scope"))?;
         (level.outputs, level.shows_outputs) = (columns, true);
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {

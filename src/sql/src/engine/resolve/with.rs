@@ -44,11 +44,15 @@ impl Resolver<'_> {
                 }
                 false => unused(&name, |planned| {
                     self.defined.iter().any(|defined| defined.planned == planned)
+                        || (with.recursive && self.recursive.contains(planned))
                         // A function's arguments may read a table of this name.
                         || (self.functions > 0 && self.hidden.iter().any(|hidden| hidden == planned))
                         || (planned != name && self.schema.table(planned).is_some())
                 }),
             };
+            if with.recursive {
+                self.recursive.insert(planned.clone());
+            }
             self.defined.push(Defined {
                 name,
                 planned,

@@ -48,6 +48,9 @@ const AGGREGATES: [&str; 9] = [
     "jsonb_object_agg",
 ];
 
+/// Functions of the time that can be given the number of digits after the seconds.
+const TAKE_DIGITS: [&str; 4] = ["current_timestamp", "localtimestamp", "current_time", "localtime"];
+
 pub fn is_aggregate_by_spelling(name: &str) -> bool {
     AGGREGATES.contains(&name)
 }
@@ -65,16 +68,20 @@ impl Speller {
             None if name == "to_jsonb" => "to_json".to_owned(),
             None => crate::functions::array_name(&name).unwrap_or(name),
         };
-        if let Some(moment) = self.moment(&name) {
-            return Ok(Some(moment));
-        }
         let plain = arguments(function);
+        if let Some(moment) = moment(&name, rounded(self.now_us, &name, &plain)?) {
+            return match plain.is_empty() || TAKE_DIGITS.contains(&name.as_str()) {
+                true => Ok(Some(moment)),
+                false => Err(no_arguments(&name)),
+            };
+        }
         let other = match (name.as_str(), &plain[..]) {
-            ("current_schema", _) => Some(text(PUBLIC)),
-            ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
+            ("current_schema", []) => Some(text(PUBLIC)),
+            ("version", []) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
+            ("current_schema" | "version", _) => return Err(no_arguments(&name)),
             ("age", [from]) => Some(call(
                 "age",
-                vec![self.moment("current_date").unwrap_or_else(crate::engine::rewrite::null), from.clone()],
+                vec![moment("current_date", self.now_us).unwrap_or_else(crate::engine::rewrite::null), from.clone()],
             )),
             ("to_date", [value, template]) if !is_strftime(template) => {
                 Some(call(templates::TO_DATE, vec![value.clone(), template.clone()]))
@@ -110,22 +117,40 @@ impl Speller {
         }
         Ok(other)
     }
+}
 
-    /// The time that the clocks show, the same wherever the statement asks.
-    fn moment(&self, name: &str) -> Option<Expr> {
-        let ty = match name {
-            "localtime" | "current_time" => {
-                let time = model::Value::Time(self.now_us.rem_euclid(model::temporal::MICROS_PER_DAY));
-                return Some(literal::expression(&time));
-            }
-            "localtimestamp" => ColumnType::Timestamp,
-            "current_date" | "today" => ColumnType::Date,
-            "current_timestamp" | "now" | "transaction_timestamp" | "statement_timestamp" => ColumnType::TimestampTz,
-            _ => return None,
-        };
-        let value = model::Value::Timestamp(self.now_us).coerce(ty).unwrap_or(model::Value::Null);
-        Some(literal::expression(&value))
+/// The time that the clocks show, the same wherever the statement asks.
+fn moment(name: &str, now_us: i64) -> Option<Expr> {
+    let ty = match name {
+        "localtime" | "current_time" => {
+            let time = model::Value::Time(now_us.rem_euclid(model::temporal::MICROS_PER_DAY));
+            return Some(literal::expression(&time));
+        }
+        "localtimestamp" => ColumnType::Timestamp,
+        "current_date" | "today" => ColumnType::Date,
+        "current_timestamp" | "now" | "transaction_timestamp" | "statement_timestamp" => ColumnType::TimestampTz,
+        _ => return None,
+    };
+    let value = model::Value::Timestamp(now_us).coerce(ty).unwrap_or(model::Value::Null);
+    Some(literal::expression(&value))
+}
+
+/// The statement's time, rounded as `CURRENT_TIMESTAMP(digits)` asks.
+///
+/// Errors: `InvalidStatement` for arguments that are no number of digits.
+fn rounded(now_us: i64, name: &str, args: &[Expr]) -> Result<i64> {
+    if args.is_empty() || !TAKE_DIGITS.contains(&name) {
+        return Ok(now_us);
     }
+    let (Some(Ok(model::Value::Integer(digits @ 0..))), 1) = (literal::constant(&args[0]), args.len()) else {
+        return Err(Error::new(Code::InvalidStatement, format!("{name} takes a number of digits from 0 to 6")));
+    };
+    let unit: i64 = (digits..6).map(|_| 10).product();
+    Ok((now_us + unit / 2) / unit * unit)
+}
+
+fn no_arguments(name: &str) -> Error {
+    Error::new(Code::WrongType, format!("function \"{name}\" takes no arguments"))
 }
 
 /// The function under its name in the engine, which is another one over windows.

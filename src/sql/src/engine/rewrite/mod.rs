@@ -14,7 +14,6 @@
 //! | `a < ANY (ARRAY[b, c])`, `a LIKE ANY (...)`  | `a < b OR a < c`                             |
 //! | `ROLLUP ((a, b), c)`, `GROUPING SETS (CUBE (a, b))` | GROUPING SETS of columns              |
 //! | `CAST(a AS type)`, `(a - b)`                 | `as_written(CAST(a AS type), 'type')`, `as_written((a - b), '()')` |
-//! | `OVER (w ORDER BY a)`                        | with what the window w says                  |
 //! | `INTERVAL '1-2' YEAR TO MONTH` and the like  | `INTERVAL '14 months 0 days 0.000000 seconds'` |
 //! | `FROM b, LATERAL (...) AS c JOIN d ON ...`    | `FROM b CROSS JOIN LATERAL (...) AS c JOIN d ON ...` |
 //! | `a COLLATE "C"`                              | `a`                                          |
@@ -29,7 +28,7 @@ mod rows;
 mod typed;
 pub mod volatile;
 
-use crate::syntax::{fold, parts};
+use crate::syntax::parts;
 pub use calls::is_aggregate_by_spelling;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -87,7 +86,7 @@ impl walk::Change for Speller {
                 });
             }
         }
-        inherit_windows(select)
+        Ok(())
     }
 
     fn enter_value(&mut self, value: &mut ast::ValueWithSpan) -> Result<()> {
@@ -411,43 +410,6 @@ fn listed(expr: &Expr) -> Option<&[Expr]> {
         Expr::Nested(inner) => listed(inner),
         Expr::Array(array) => Some(&array.elem),
         _ => None,
-    }
-}
-
-/// `OVER (w ...)` takes over what w says, as the engine would forget it.
-fn inherit_windows(select: &mut Select) -> Result<()> {
-    let mut named = Heir(Vec::new());
-    for ast::NamedWindowDefinition(name, definition) in &mut select.named_window {
-        if let ast::NamedWindowExpr::WindowSpec(spec) = definition {
-            named.inherit(spec);
-            named.0.push((fold(name).text, spec.clone()));
-        }
-    }
-    if named.0.is_empty() { Ok(()) } else { walk::change(&mut select.projection, &mut named) }
-}
-
-/// Windows by their names.
-struct Heir(Vec<(String, ast::WindowSpec)>);
-
-impl Heir {
-    fn inherit(&self, spec: &mut ast::WindowSpec) {
-        let base = spec.window_name.as_ref().map(|name| fold(name).text);
-        if let Some((_, base)) = base.and_then(|base| self.0.iter().find(|(name, _)| *name == base)) {
-            spec.window_name = None;
-            spec.partition_by.clone_from(&base.partition_by);
-            if spec.order_by.is_empty() {
-                spec.order_by.clone_from(&base.order_by);
-            }
-        }
-    }
-}
-
-impl walk::Change for Heir {
-    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Expr::Function(Function { over: Some(ast::WindowType::WindowSpec(spec)), .. }) = expr {
-            self.inherit(spec);
-        }
-        Ok(())
     }
 }
 

@@ -1,0 +1,137 @@
+//! The column types of WITH RECURSIVE.
+//!
+//! The planner casts the recursive term to the types of the first term, which rounds `n + 0.25` after a first `1.0`. Such
+//! casts are found in the plan, and the query is planned again with a first term of the wider types.
+
+use crate::engine::errors::translate;
+use crate::syntax::fold;
+use crate::syntax::parts::{alias, alone, column, derived, query, quoted, select};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, RecursiveQuery};
+use generics::{Plan, walk};
+use model::types::DECIMAL_PRECISION_MAX;
+use model::{Code, Error, Result};
+use sqlparser::ast::{self, CastKind, ExactNumberInfo, Query, SelectItem, SetExpr, TimezoneInfo};
+use std::collections::HashMap;
+
+/// The scale of a column whose digits grow with each step, as in a product: that of DECIMAL without (p,s).
+const GROWING_SCALE: i8 = 10;
+/// The largest scale that leaves room for every BIGINT.
+const SCALE_MAX: i8 = 19;
+/// How often a query is planned at most. Each round can widen the columns that are computed from widened ones.
+const ROUNDS_MAX: usize = 8;
+/// The alias of a first term whose columns are cast.
+const FIRST: &str = "__first";
+
+/// The columns of recursive queries by their planned names, each with the type that it is widened to.
+#[derive(Default)]
+pub struct Widened {
+    columns: HashMap<String, Vec<(String, Option<ast::DataType>)>>,
+    rounds: usize,
+}
+
+impl Widened {
+    /// Notes the columns that lose digits or time in this plan, and returns whether there are any.
+    ///
+    /// Errors: `WrongType` when there still are after `ROUNDS_MAX` plans.
+    pub fn add_from(&mut self, plan: &LogicalPlan) -> Result<bool> {
+        let mut is_changed = false;
+        plan.apply_deep(&mut |node| {
+            if let LogicalPlan::RecursiveQuery(query) = node {
+                is_changed |= self.add(query)?;
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+        .map_err(translate)?;
+        self.rounds += 1;
+        if is_changed && self.rounds >= ROUNDS_MAX {
+            let error = Error::new(Code::WrongType, "the column types of WITH RECURSIVE differ between its terms");
+            return Err(error.with_hint("CAST the columns of the first term to the types of the second"));
+        }
+        Ok(is_changed)
+    }
+
+    fn add(&mut self, query: &RecursiveQuery) -> DfResult<bool> {
+        let LogicalPlan::Projection(term) = &*query.recursive_term else { return Ok(false) };
+        let fields = query.static_term.schema().fields();
+        let unchanged = || fields.iter().map(|field| (field.name().clone(), None)).collect();
+        let mut is_changed = false;
+        for (at, (expr, field)) in term.expr.iter().zip(fields.iter()).enumerate() {
+            let Some(computed) = type_before_cast(expr, term)? else { continue };
+            let was_widened = self.columns.get(&query.name).is_some_and(|columns| columns[at].1.is_some());
+            if let Some(ty) = wider(field.data_type(), &computed, was_widened) {
+                self.columns.entry(query.name.clone()).or_insert_with(unchanged)[at].1 = Some(ty);
+                is_changed = true;
+            }
+        }
+        Ok(is_changed)
+    }
+
+    /// Casts the first terms in a resolved query to the types that were noted.
+    pub fn apply(&mut self, query: &mut Query) -> Result<()> {
+        if self.columns.is_empty() { Ok(()) } else { walk::change(query, self) }
+    }
+}
+
+/// The type that a column of a projection had before the planner cast it; None if it did not.
+fn type_before_cast(expr: &Expr, projection: &Projection) -> DfResult<Option<DataType>> {
+    match expr {
+        Expr::Alias(named) => type_before_cast(&named.expr, projection),
+        Expr::Cast(cast) => cast.expr.get_type(projection.input.schema()).map(Some),
+        // The cast of a subquery is put inside it.
+        Expr::ScalarSubquery(scalar) => match &*scalar.subquery {
+            LogicalPlan::Projection(inner) => inner.expr.first().map_or(Ok(None), |expr| type_before_cast(expr, inner)),
+            _ => Ok(None),
+        },
+        _ => Ok(None),
+    }
+}
+
+/// The type for a column of the first term that would lose a part of the computed values; None if it holds them.
+fn wider(first: &DataType, computed: &DataType, was_widened: bool) -> Option<ast::DataType> {
+    let scale = match (first, computed) {
+        (DataType::Date32, DataType::Timestamp(_, zone)) => {
+            let zone = if zone.is_some() { TimezoneInfo::WithTimeZone } else { TimezoneInfo::None };
+            return Some(ast::DataType::Timestamp(None, zone));
+        }
+        (DataType::Float32, DataType::Float64) => return Some(ast::DataType::DoublePrecision),
+        (DataType::Decimal128(_, scale), _) => *scale,
+        _ if first.is_integer() => 0,
+        _ => return None,
+    };
+    match computed {
+        DataType::Decimal128(_, needed) if *needed > scale && scale < GROWING_SCALE => {
+            let least = if was_widened { GROWING_SCALE } else { 0 };
+            let scale = (*needed).clamp(least, SCALE_MAX);
+            Some(ast::DataType::Decimal(ExactNumberInfo::PrecisionAndScale(DECIMAL_PRECISION_MAX.into(), scale.into())))
+        }
+        // `sqrt` and `power` return decimals in PostgreSQL, and a column with this many digits is meant to stay one.
+        DataType::Float32 | DataType::Float64 if scale < GROWING_SCALE => Some(ast::DataType::DoublePrecision),
+        _ => None,
+    }
+}
+
+impl walk::Change for Widened {
+    fn leave_query(&mut self, outer: &mut Query) -> Result<()> {
+        for cte in outer.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables) {
+            let (Some(columns), SetExpr::SetOperation { left, .. }) =
+                (self.columns.get(&fold(&cte.alias.name).text), &mut *cte.query.body)
+            else {
+                continue;
+            };
+            let item = |(name, ty): &(String, Option<ast::DataType>)| match ty.clone() {
+                Some(data_type) => {
+                    let expr = Box::new(column(FIRST, name));
+                    let expr = ast::Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+                    SelectItem::ExprWithAlias { expr, alias: quoted(name) }
+                }
+                None => SelectItem::UnnamedExpr(column(FIRST, name)),
+            };
+            let first = derived(query((**left).clone()), alias(FIRST), false);
+            *left = select(columns.iter().map(item).collect(), vec![alone(first)], None).body;
+        }
+        Ok(())
+    }
+}

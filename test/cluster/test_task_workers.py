@@ -275,7 +275,7 @@ def test_a_schedule_of_a_role_is_paused_and_run_by_hand(db):
     db.call("schedule.resume", "halted.a")
     resumed = wait_until(lambda: periods(db, "halted.a")[len(fired) + 1 :], "periods")
     assert resumed[0] - periods(db, "halted.a")[len(fired)] > timedelta(seconds=0.1)
-    db.call("role.drop", "halted")
+    db.call("role.drop", "halted", {"force": True})
     for function in ("pause", "resume", "run"):
         refusal("NO_SUCH_TASK", db.call, f"schedule.{function}", "halted.a")
 
@@ -292,7 +292,7 @@ def test_a_role_is_unhealthy_while_the_table_of_its_schedule_is_missing(db):
     db.sql("CREATE TABLE books (id INT PRIMARY KEY)")
     wait_until(lambda: len(periods(db, "closing.a")) > fired + 1, "periods")
     assert db.call("role.status", "closing")["state"] == "healthy"
-    db.call("role.drop", "closing")
+    db.call("role.drop", "closing", {"force": True})
 
 
 def test_the_limit_of_schedules_holds_for_roles(workshop):

@@ -80,8 +80,10 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<Event<'a>> {
         let Some(next) = self.parser.next_event() else { return Ok(Event::StreamEnd) };
-        let (event, span) =
-            next.map_err(|error| wrong(error.marker().line(), &format!("invalid YAML: {}", error.info())))?;
+        let (event, span) = next.map_err(|error| {
+            let invalid = wrong(error.marker().line(), &format!("invalid YAML: {}", error.info()));
+            if yaml_spacing::is_about_tabs(&error) { invalid.with_hint("indent with spaces") } else { invalid }
+        })?;
         self.line = span.start.line();
         Ok(event)
     }
@@ -343,6 +345,7 @@ mod tests {
         for (text, same) in [
             ("[True, FALSE, yes, NO, Null, 007, 1e3, 0x10]", "[true, false, true, 'NO', ~, 7, 1000, 16]"),
             ("s: [007, 1.10, True, null]", "s: ['007', '1.10', 'True', ~]"),
+            ("a:\n  b: [\n\tc,\n\t{d:\n\t\te},\n\tf\n\t]\ng: 'h\n\ti'", "{a: {b: [c, {d: e}, f]}, g: h i}"),
             ("---\na: !!str 1\n...\n---\n# nothing\n", "a: '1'"),
             ("a: &x {b: 1, c: 2}\nd: {c: 3, <<: *x}", "{a: {b: 1, c: 2}, d: {c: 3, b: 1}}"),
             ("a: ${PW}\nb: \"<${PW}>\"\nc: $PW", "{a: 'a: ${b}', b: '<a: ${b}>', c: '$PW'}"),
@@ -366,6 +369,8 @@ mod tests {
             ("a: ${UNSET}", "UNSET is not set"),
             ("a: ${PW:-hush}", "name of a variable"),
             ("a: [hush", "invalid YAML"),
+            ("a:\n\tb:\n\t\tc: hush", "indent with spaces"),
+            ("a: [\n\tb\n]\nc:\n\t- hush", "line 5"),
             (&"- ".repeat(100_000), "nested"),
             (&format!("k0: &k0 [hush]\n{bomb}"), "MiB"),
         ] {
@@ -378,7 +383,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_refused_or_gives_one_whole_value(text in "([-:,&*!'\"#a1\n \\[\\]{}]|: |<<|---|\\$\\{PW\\}){0,30}") {
+        fn any_text_is_refused_or_gives_one_whole_value(text in "([-:,&*!'\"#a1\n\t \\[\\]{}]|: |<<|---|\\$\\{PW\\}){0,30}") {
             if let Ok(node) = parse(&text, Some(&environment)) {
                 let packed = node.pack(&|_| false);
                 prop_assert_eq!(model::msgpack::Reader::new(&packed).raw().unwrap().len(), packed.len());

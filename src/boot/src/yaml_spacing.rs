@@ -1,8 +1,8 @@
 //! Adds the spaces that the YAML parser insists on and Tarantool's does not, so that files written for that one stay valid.
 //!
-//! Most often this is a closing bracket at the beginning of a line. Spaces are added only where the parser reports that they
-//! are missing: at the beginning of a line within brackets or quotes. They mean nothing there, and line numbers stay the
-//! same.
+//! Most often this is a closing bracket at the beginning of a line, or a list in brackets that is indented with tabs. Spaces
+//! are added only where the parser reports that they are missing: at the beginning of a line within brackets or quotes. They
+//! mean nothing there, and line numbers stay the same.
 
 use saphyr_parser::{Parser, ScanError};
 use std::collections::BTreeSet;
@@ -34,8 +34,26 @@ fn add_spaces(lines: &mut [String], indented: &mut BTreeSet<usize>, error: &Scan
         "invalid indentation" | "invalid indentation in flow construct" => reported,
         // The parser reports where the string begins.
         "invalid indentation in quoted scalar" => (reported + 1..lines.len()).find(|at| !indented.contains(at))?,
+        _ if is_about_tabs(error) => {
+            let has_tab = |at: &usize| lines[*at].trim_start_matches(' ').starts_with('\t');
+            let at = (reported..lines.len()).find(|at| !indented.contains(at) && has_tab(at))?;
+            // Outside of brackets and quotes the width of a tab would decide the nesting.
+            ends_within_value(&lines[..at]).then_some(at)?
+        }
         _ => return None,
     };
     let line = lines.get_mut(at)?;
     indented.insert(at).then(|| line.insert_str(0, &" ".repeat(INDENT)))
+}
+
+/// Whether the parser has refused a tab as indentation.
+pub(crate) fn is_about_tabs(error: &ScanError) -> bool {
+    let messages =
+        ["tabs disallowed", "tab cannot be used as indentation", "while scanning a plain scalar, found a tab"];
+    messages.iter().any(|message| error.info().starts_with(message))
+}
+
+/// Whether a bracket or a quote is open after these lines, which are valid as the beginning of a text.
+fn ends_within_value(lines: &[String]) -> bool {
+    Parser::new_from_str(&lines.join("\n")).any(|event| event.is_err())
 }

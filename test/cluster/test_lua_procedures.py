@@ -82,6 +82,10 @@ def test_its_answer_is_rows_or_json(bank):
     assert 'column "a"' in error(bank[0], "CALL wrong()")[1]
     procedure(bank, "return 5", "wrong() RETURNS TABLE (a INT)")
     assert "array of rows" in error(bank[0], "CALL wrong()")[1]
+    procedure(bank, "return {{1}, {a = 2}}", "wrong() RETURNS TABLE (a INT)")
+    assert "row 2 of the answer is no array" in error(bank[0], "CALL wrong()")[1]
+    procedure(bank, "return picodata.sql('SELECT 1')", "wrong() RETURNS TABLE (a INT)")
+    assert "return its `rows`" in error(bank[0], "CALL wrong()")[1]
     procedure(bank, "return {1798224509.973809, {a = {}}, 2^53, 'x'}")
     assert bank[0].sql("CALL t()") == [['[1798224509.973809,{"a":[]},9007199254740992,"x"]']]
     procedure(bank, r"return {{'\255', '\\x41'}}", "bytes_of() RETURNS TABLE (a BYTEA, b BYTEA)")

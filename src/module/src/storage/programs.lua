@@ -33,15 +33,26 @@ local function bounded(value)
     return value
 end
 
+--- Whether a table has values under names only, which would all be lost if it were read as an array.
+local function is_map(value, width)
+    for i = 1, width do
+        if type(value[i]) ~= 'nil' then
+            return false
+        end
+    end
+    return type(value) == 'table' and type((next(value))) == 'string'
+end
+
 local function packed_rows(rows, width, pause)
-    if type(rows) ~= 'table' then
-        error(('a procedure that RETURNS TABLE returns an array of rows, not %s'):format(type(rows)), 0)
+    if type(rows) ~= 'table' or is_map(rows, 1) then
+        local kind = type(rows) == 'table' and 'a map (hint: of a result of picodata, return its `rows`)' or type(rows)
+        error(('a procedure that RETURNS TABLE returns an array of rows, not %s'):format(kind), 0)
     end
     local parts, rows_per_slice = {}, math.ceil(SLICE_VALUES / width)
     local values = setmetatable({}, {__serialize = 'seq'})
     for i, row in ipairs(rows) do
-        if type(row) ~= 'table' and not box.tuple.is(row) then
-            error(('row %d of the answer is no array'):format(i), 0)
+        if type(row) ~= 'table' and not box.tuple.is(row) or is_map(row, width) then
+            error(('row %d of the answer is no array (hint: list its values in the order of the columns)'):format(i), 0)
         end
         for column = 1, width do
             local value = row[column]

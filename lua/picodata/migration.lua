@@ -117,20 +117,27 @@ local function items_of(text)
         return all
     end
     for item in script.reader():all(once) do
-        table.insert(items, item.text or item.command)
+        table.insert(items, {text = item.text or item.command, line = item.line, column = item.column or 0})
         if #items % STATEMENTS_PER_YIELD == 0 then yield() end
     end
     return items
 end
 
---- The statements of a text, without those of pg_dump that have no effect here. Raises for a SET that would have one.
+local function texts_of(items)
+    local texts = {}
+    for at, item in ipairs(items) do texts[at] = item.text end
+    return texts
+end
+
+--- The statements of a text as {text, line, column}, without those of pg_dump that have no effect here. Raises for a
+-- SET that would have one.
 function migration.statements(text)
     local statements = {}
     for _, item in ipairs(items_of(text)) do
-        local parameter = session_parameters.read(item)
+        local parameter = session_parameters.read(item.text)
         if parameter and parameter.seconds then
             error('a migration can not SET statement_timeout; the setting sql_timeout_s limits its statements', 0)
-        elseif not parameter and not item:find('^\\restrict ') and not item:find('^\\unrestrict ') then
+        elseif not parameter and not item.text:find('^\\restrict ') and not item.text:find('^\\unrestrict ') then
             table.insert(statements, item)
         end
     end
@@ -154,7 +161,7 @@ end
 
 --- Reads a file:
 --
--- up, down           lists of statements; `down` is nil without a marker
+-- up, down           lists of statements, as from `migration.statements`; `down` is nil without a marker
 -- normalized         the statements up, without what does not count as a change of the file
 -- refusal            why the file can not run, if it has not run yet
 -- has_inner_comment  whether it has no marker, and a comment between two statements
@@ -169,13 +176,14 @@ function migration.read(text)
     end
     file.up = migration.statements(marker and text:sub(1, marker.first - 1) or text)
     if marker then
-        file.down, file.has_inner_comment = migration.statements(text:sub(marker.last + 1)), false
+        local line_ends = text:sub(1, marker.last):gsub('[^\n]+', '')
+        file.down, file.has_inner_comment = migration.statements(line_ends .. text:sub(marker.last + 1)), false
     else
         file.refusal = ambiguity(comments)
     end
     local normalized = {}
     for at, statement in ipairs(file.up) do
-        normalized[at] = script.normalize(statement, yield)
+        normalized[at] = script.normalize(statement.text, yield)
         if at % STATEMENTS_PER_YIELD == 0 then yield() end
     end
     file.normalized = table.concat(normalized, ';')
@@ -186,10 +194,10 @@ end
 function migration.earlier_up(text)
     text = '\n' .. text .. '\n'
     for at, comment in text:gmatch('\n()[ \t]*%-%-([^\n]*)') do
-        if FIRST_MARKERS[letters_of(comment)] then return items_of(text:sub(1, at - 1)) end
+        if FIRST_MARKERS[letters_of(comment)] then return texts_of(items_of(text:sub(1, at - 1))) end
         if FIRST_MARKERS[comment:lower():match('%a+')] then return nil end
     end
-    return items_of(text)
+    return texts_of(items_of(text))
 end
 
 return migration

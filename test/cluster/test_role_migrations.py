@@ -103,6 +103,46 @@ def test_files_without_a_number_of_their_own_run_in_a_new_cluster(db):
     assert "same number" in refusal("ALREADY_EXISTS", deploy, db, "trail", version="2", more=late)
 
 
+def test_files_in_folders_without_a_number_run_in_the_order_of_their_numbers(db):
+    texts = {
+        "schema/001_a": "CREATE TABLE sorted (id INT PRIMARY KEY, v TEXT); INSERT INTO sorted VALUES (1, '')",
+        **{name: f"UPDATE sorted SET v = v || ' {name}'" for name in ["data/002_a", "003_a", "a/010_a", "b/c/010_a"]},
+    }
+    files = {f"migrations/{name}.sql": text for name, text in texts.items()}
+    for name, code, words in [
+        ("rollbacks/002_a", "CONFIG", '"rollbacks"'),
+        ("Archive/000_a", "CONFIG", '"Archive"'),
+        ("more/003_a", "ALREADY_EXISTS", "same number"),
+    ]:
+        assert words in refusal(code, deploy, db, "sorted", more={**files, f"migrations/{name}.sql": texts["003_a"]})
+    assert deploy(db, "sorted", more=files)["migrations"][1] == "migrations/002_a.sql (in data)"
+    moved = {name.replace("data/", "seed/"): text for name, text in files.items()}
+    assert "has run already" in refusal("ALREADY_EXISTS", deploy, db, "sorted", version="2", more=moved)
+    late = {**files, "migrations/data/004_a.sql": "SELECT 1"}
+    assert "lower number" in refusal("CONFIG", deploy, db, "sorted", version="2", more=late)
+    files["migrations/schema/011_a.sql"] = "ALTER TABLE sorted ADD w INT"
+    files["migrations/schema/011_a.down.sql"] = "ALTER TABLE sorted DROP COLUMN w"
+    deploy(db, "sorted", version="2", more=files)
+    assert columns(db, "sorted") == ["id", "v", "w"]
+    db.call("role.rollback", "sorted", {"down": True})
+    assert db.sql("SELECT * FROM sorted") == [[1, " data/002_a 003_a a/010_a b/c/010_a"]]
+
+
+@pytest.mark.parametrize(
+    "rest, code, place",
+    [
+        ("\n\n  CREAT x", "SYNTAX", "line 6, column 3"),
+        (" CREAT x", "SYNTAX", "line 4, column 4"),
+        ("\n-- down\n\nDRUP x", "SYNTAX", "line 7, column 1"),
+        ("\n\n\n\nALTER TABLE\n nowhere ADD v INT", "ROLE_FAILED", "line 9, column 2"),
+        (" DELETE FROM nowhere", "ROLE_FAILED", "line 4, column 16"),
+    ],
+)
+def test_errors_count_lines_from_the_beginning_of_the_file(db, rest, code, place):
+    text = "-- A table.\nCREATE TABLE IF NOT EXISTS placed (\n  id INT PRIMARY KEY\n);" + rest
+    assert f"at {place}\n" in refusal(code, deploy, db, "placed", more=numbered(text))
+
+
 def test_no_migration_runs_again_under_another_name(db):
     first = numbered("CREATE TABLE price (id INT PRIMARY KEY, n INT); INSERT INTO price VALUES (1, 5)")
     cents = "UPDATE price SET n = n * 100"

@@ -48,7 +48,8 @@ def migration(text):
     words = ["tarantool", "-e", code]
     done = subprocess.run(words, input=text, env=environment(), capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+    file = json.loads(done.stdout)
+    return file | {way: [statement["text"] for statement in file[way]] for way in ("up", "down") if way in file}
 
 
 @pytest.mark.parametrize(

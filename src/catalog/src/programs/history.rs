@@ -22,7 +22,7 @@ impl Abandoned {
 }
 
 /// The number of a migration, which may have parts: `V1.2__add.sql` has 1 and 2. Those of its folders come first.
-/// None if it has no number, or lies in a folder without one.
+/// None if it has no number, or lies in a folder without one: see `recorded_name`.
 pub fn number_of(path: &str) -> Option<Vec<u128>> {
     let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
     let file = first_number(names.next_back()?);
@@ -32,6 +32,28 @@ pub fn number_of(path: &str) -> Option<Vec<u128>> {
     }
     number.extend(file);
     (!number.is_empty()).then_some(number)
+}
+
+/// The name under which a file is recorded. Folders without a number have no part in the order, so they follow the file's
+/// name: `migrations/seed/003_rows.sql` is `migrations/003_rows.sql (in seed)`.
+pub fn recorded_name(path: &str) -> String {
+    let Some(((root, _), (_, file))) = path.split_once('/').zip(path.rsplit_once('/')) else { return path.to_owned() };
+    let unnumbered: Vec<&str> = unnumbered_folders(path).collect();
+    if unnumbered.is_empty() {
+        return path.to_owned();
+    }
+    let numbered = folders(path).filter(|folder| !unnumbered.contains(folder));
+    let kept: Vec<&str> = [root].into_iter().chain(numbered).chain([file]).collect();
+    format!("{} (in {})", kept.join("/"), unnumbered.join(", "))
+}
+
+/// The folders between `migrations` and a file that have no number.
+pub fn unnumbered_folders(path: &str) -> impl Iterator<Item = &str> {
+    folders(path).filter(|folder| !folder.contains(|c: char| c.is_ascii_digit()))
+}
+
+fn folders(path: &str) -> impl Iterator<Item = &str> {
+    path.rsplit_once('/').into_iter().flat_map(|(folders, _)| folders.split('/').skip(1))
 }
 
 /// The first digits in a name, and the groups of digits that follow them directly: not the 2 of `001_2fa`.
@@ -66,7 +88,7 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
             if follows_all && name.matches('/').count() <= 1 && count_by_digest[digest] == 1 {
                 continue;
             }
-            let message = format!("{name} has no number, or lies in a folder without one");
+            let message = format!("{name} has no number, and is a copy or would run out of order");
             return refused(Code::Config, message, "name it like 001_tables.sql, or move it out of migrations/");
         };
         let last_has_run = last == highest_applied;
@@ -165,6 +187,22 @@ mod tests {
         ];
         for (name, number) in cases {
             assert_eq!(number_of(&format!("migrations/{name}")).unwrap_or_default(), number, "{name}");
+        }
+    }
+
+    #[test]
+    fn folders_without_a_number_have_no_part_in_the_order() {
+        let cases: [(&str, &str, &[u128]); 4] = [
+            ("001_a.sql", "001_a.sql", &[1]),
+            ("seed/003_a.sql", "003_a.sql (in seed)", &[3]),
+            ("shop/v2/seed/1.sql", "v2/1.sql (in shop, seed)", &[2, 1]),
+            ("seed/a.sql", "a.sql (in seed)", &[]),
+        ];
+        for (path, name, number) in cases {
+            let recorded = recorded_name(&format!("migrations/{path}"));
+            assert_eq!(recorded, format!("migrations/{name}"));
+            assert_eq!(number_of(&recorded).unwrap_or_default(), number, "{path}");
+            assert_eq!(recorded_name(&recorded), recorded);
         }
     }
 

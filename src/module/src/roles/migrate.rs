@@ -2,7 +2,7 @@
 
 use super::loaded::trouble;
 use super::package::Package;
-use super::steps::{self, Effect, Step};
+use super::steps::{self, Effect, Located, Step};
 use super::undo::Created;
 use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
@@ -106,7 +106,7 @@ impl<'a> Runner<'a> {
             match ran {
                 Err(error) if !(is_half_file && finds_nothing(error.code)) => {
                     let remains = self.remains(&steps, down, created)?;
-                    return self.fail(trouble(&file, &error).error + &remains);
+                    return self.fail(trouble(&file, &step.locate(error)).error + &remains);
                 }
                 _ => self.go_on(Progress::Stepped)?,
             }
@@ -119,7 +119,7 @@ impl<'a> Runner<'a> {
     }
 
     /// For the message of a step that has failed: the parts of its file that will not be undone.
-    fn remains(&self, steps: &[Step], down: Vec<String>, created: &Created) -> Result<String> {
+    fn remains(&self, steps: &[Step], down: Vec<Located>, created: &Created) -> Result<String> {
         let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
         if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
             text += "; rows that this file has changed may stay so: look at them before it runs again";
@@ -173,7 +173,7 @@ fn has(steps: &[Step], effect: Effect) -> bool {
 
 /// The way down of a file that failed at a step. One by one, as each may find nothing to undo. Which statement answers
 /// which is not known, so those on rows, and those on rights, run only if all of their kind ran up.
-fn undoing(up: &[Step], failed: usize, down: Vec<String>) -> Result<Vec<Step>> {
+fn undoing(up: &[Step], failed: usize, down: Vec<Located>) -> Result<Vec<Step>> {
     let (done, left) = up.split_at(failed.min(up.len()));
     let mut down = steps::of(down, false)?;
     down.retain(|Step { effect, .. }| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));

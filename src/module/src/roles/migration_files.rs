@@ -1,10 +1,10 @@
 //! The migrations that a deploy brings. Those that have run are recognised; all others are checked before any runs.
 
 use super::package::{MigrationText, Package};
-use super::steps;
+use super::steps::{self, Located};
 use catalog::State;
 use catalog::op::FORMAT_7;
-use catalog::programs::history::{check_order, number_of};
+use catalog::programs::history::{check_order, number_of, recorded_name, unnumbered_folders};
 use catalog::programs::migration::Migration;
 use model::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
@@ -29,6 +29,10 @@ const SUSPECT_WORDS: [&str; 16] = [
     "backup",
 ];
 
+/// Further words in the names of folders whose files may not be meant to run.
+const SUSPECT_FOLDER_WORDS: [&str; 7] =
+    ["archive", "archived", "deprecated", "disabled", "draft", "obsolete", "unused"];
+
 /// The migrations of a package in their order. A new file without statements does not count yet.
 ///
 /// Errors: `Config`, `Syntax`, `Unsupported`, `AlreadyExists`.
@@ -37,21 +41,24 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         let path = path.to_ascii_lowercase();
         path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
     };
-    let mut names: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
-    names.sort_by_cached_key(|name| (number_of(name), digit_groups(name)));
-    let numbers: Vec<_> = names.iter().map(|name| number_of(name)).collect();
+    let mut paths: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
+    paths.sort_by_cached_key(|path| (number_of(&recorded_name(path)), digit_groups(path)));
+    let numbers: Vec<_> = paths.iter().map(|path| number_of(&recorded_name(path))).collect();
     let (applied, mut files) = (state.programs.applied(role), Vec::new());
     let mut suspect = None;
-    for (at, name) in names.into_iter().enumerate() {
+    for (at, path) in paths.into_iter().enumerate() {
         let is_shared = numbers[..at].last() == Some(&numbers[at]) || numbers.get(at + 1) == Some(&numbers[at]);
-        if (is_shared || numbers[at].is_none()) && is_suspect(name) && applied.iter().all(|old| old.name != name) {
-            suspect = Some(name);
+        // Builds before format 7 record the path as it is.
+        let name = recorded_name(path);
+        let known = applied.iter().find(|known| known.name == name || known.name == path);
+        if (is_shared || numbers[at].is_none()) && is_suspect(path) && known.is_none() {
+            suspect = Some(path);
         }
-        let file = match applied.iter().find(|known| known.name == name) {
+        let file = match known {
             Some(known) => recognise(package, state, role, known).map(Some),
-            None => check_new(package, state, name),
+            None => check_new(package, state, path),
         };
-        files.extend(file.map_err(|error| error.about(name))?);
+        files.extend(file.map_err(|error| error.about(path))?);
     }
     // A renamed file is found by its hash, which older records have in another form.
     let mut compared = files.clone();
@@ -65,12 +72,16 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
             file.digest = old.digest;
         }
     }
-    check_order(applied, &compared)?;
+    check_order(&with_recorded_names(applied), &with_recorded_names(&compared))?;
     let Some(name) = suspect else { return Ok(files) };
     let message = format!("{name} has no number of its own, and its name looks like that of a way down or a copy");
     let hint =
         "name a way down NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
     Err(Error::new(Code::Config, message).with_hint(hint))
+}
+
+fn with_recorded_names(files: &[Migration]) -> Vec<Migration> {
+    files.iter().map(|file| Migration { name: recorded_name(&file.name), ..file.clone() }).collect()
 }
 
 /// Orders files with the same number: `v1_step2.sql` runs before `v1_step10.sql`.
@@ -86,13 +97,24 @@ fn is_suspect(name: &str) -> bool {
         || name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| SUSPECT_WORDS.contains(&word))
 }
 
-fn check_new(package: &Package, state: &State, name: &str) -> Result<Option<Migration>> {
+fn is_suspect_folder(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let mut singulars = name.split(|c: char| !c.is_ascii_alphabetic()).map(|word| word.trim_end_matches('s'));
+    singulars.any(|word| SUSPECT_WORDS.contains(&word) || SUSPECT_FOLDER_WORDS.contains(&word))
+}
+
+fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migration>> {
     let refused = |message: &str, hint: &str| Err(Error::new(Code::Config, message).with_hint(hint));
-    if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| name.to_ascii_lowercase().ends_with(end)) {
+    if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| path.to_ascii_lowercase().ends_with(end)) {
         let message = "its name looks like that of a way down, and it would run on the way up";
         return refused(message, "name a way down NAME.down.sql, and any other file otherwise");
     }
-    let MigrationText { up, down, normalized, refusal, has_inner_comment } = package.migration(name)?;
+    if let Some(folder) = unnumbered_folders(path).find(|folder| is_suspect_folder(folder)) {
+        let message =
+            format!("its folder \"{folder}\" has no number, and a name that suggests files which must not run");
+        return refused(&message, "move the folder out of migrations/, or rename it if its files have to run");
+    }
+    let MigrationText { up, down, normalized, refusal, has_inner_comment } = package.migration(path)?;
     if let Some(refusal) = refusal {
         return Err(Error::from_text(Code::Config, &refusal));
     }
@@ -103,10 +125,10 @@ fn check_new(package: &Package, state: &State, name: &str) -> Result<Option<Migr
         }
         _ => return Ok(None),
     }
-    let digest = if state.format >= FORMAT_7 {
-        digest_of(&normalized)
-    } else if package.earlier_up(name)?.as_ref() == Some(&up) {
-        digest_of(&up.join(";"))
+    let (name, digest) = if state.format >= FORMAT_7 {
+        (recorded_name(path), digest_of(&normalized))
+    } else if let Some(earlier) = package.earlier_up(path)?.filter(|earlier| has_texts(&up, earlier)) {
+        (path.to_owned(), digest_of(&earlier.join(";")))
     } else {
         let message = "instances of the older build would read it differently";
         return refused(message, "finish the upgrade of the cluster first");
@@ -117,7 +139,7 @@ fn check_new(package: &Package, state: &State, name: &str) -> Result<Option<Migr
         let message = format!("it creates {object} and drops it again, so one of its comments may begin the way down");
         return refused(&message, "write `-- down` alone on a line where the way down begins, or at the end");
     }
-    Ok(Some(Migration { name: name.to_owned(), digest, has_down, is_half_undone: false }))
+    Ok(Some(Migration { name, digest, has_down, is_half_undone: false }))
 }
 
 /// A file with the name of one that has run. It gets the recorded hash if it has the same statements.
@@ -133,10 +155,9 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
     if file.digest == known.digest {
         return Ok(file);
     }
-    let earlier = package.earlier_up(name)?;
-    if earlier.as_deref().is_some_and(|up| earlier_digests(up).contains(&known.digest)) {
+    if let Some(earlier) = package.earlier_up(name)?.filter(|up| earlier_digests(up).contains(&known.digest)) {
         // An older build may have run the way down too, behind a marker that it did not know.
-        file.has_down &= earlier == Some(text.up);
+        file.has_down &= has_texts(&text.up, &earlier);
         file.digest = known.digest;
     } else if deployed_text(state, role, known)?.is_some_and(|deployed| deployed.normalized == text.normalized) {
         file.digest = known.digest;
@@ -150,6 +171,10 @@ fn deployed_text(state: &State, role: &str, known: &Migration) -> Result<Option<
     let release =
         current.filter(|release| release.migration(&known.name).is_some_and(|its| its.digest == known.digest));
     release.map(|release| Package::stored(&state.programs, release.archive)?.migration(&known.name)).transpose()
+}
+
+fn has_texts(statements: &[Located], texts: &[String]) -> bool {
+    statements.iter().map(|statement| &statement.text).eq(texts)
 }
 
 fn digest_of(text: &str) -> u64 {

@@ -1,8 +1,10 @@
 //! The files of a role: as they are given, as the catalog keeps them, and what is read from them.
 
+use super::steps::Located;
 use crate::host::script::{Arg, COMMON, Script};
 use crate::host::{clock, supervisor};
 use boot::yaml;
+use catalog::programs::history::recorded_name;
 use catalog::programs::{Archive, FILES_BYTES_MAX, Manifest, Programs};
 use model::msgpack::{Reader, write_bin, write_map_len, write_str};
 use model::options::entries;
@@ -86,10 +88,19 @@ impl Package {
         Ok(entries(&self.0)?.into_iter().map(|(path, _)| path).collect())
     }
 
+    /// The path of the migration that is recorded under a name, which may be the path itself.
+    fn migration_path<'a>(&'a self, name: &'a str) -> Result<&'a str> {
+        if !name.ends_with(')') {
+            return Ok(name);
+        }
+        Ok(self.paths()?.into_iter().find(|path| recorded_name(path) == name).unwrap_or(name))
+    }
+
     /// A migration, whose way down stands behind its line `-- down`, or in `NAME.down.sql`. Errors: `Config`.
     pub fn migration(&self, name: &str) -> Result<MigrationText> {
-        let mut text: MigrationText = decode(&read(c"migration", self.file(name)?)?)?;
-        let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem).trim_end_matches(".up");
+        let path = self.migration_path(name)?;
+        let mut text: MigrationText = decode(&read(c"migration", self.file(path)?)?)?;
+        let stem = path.rsplit_once('.').map_or(path, |(stem, _)| stem).trim_end_matches(".up");
         if let (None, Ok(apart)) = (&text.down, self.file(&format!("{stem}.down.sql"))) {
             text.down = Some(decode(&read(c"statements", apart)?)?);
         }
@@ -98,15 +109,15 @@ impl Package {
 
     /// The statements that builds before format 7 run up from a migration; None if they refuse it.
     pub fn earlier_up(&self, name: &str) -> Result<Option<Vec<String>>> {
-        decode(&read(c"earlier_up", self.file(name)?)?)
+        decode(&read(c"earlier_up", self.file(self.migration_path(name)?)?)?)
     }
 }
 
 /// A migration file as `lua/picodata/migration.lua` reads it, which describes the fields.
 #[derive(Deserialize)]
 pub struct MigrationText {
-    pub up: Vec<String>,
-    pub down: Option<Vec<String>>,
+    pub up: Vec<Located>,
+    pub down: Option<Vec<Located>>,
     pub normalized: String,
     pub refusal: Option<String>,
     pub has_inner_comment: bool,

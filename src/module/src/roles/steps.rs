@@ -6,6 +6,7 @@ use crate::node::TIMEOUT_DEFAULT;
 use model::access::AccessChange;
 use model::table::TASKS;
 use model::{Code, Error, Result};
+use serde::Deserialize;
 use sql::front::statement::{AlterDraft, SchemaAction, Update};
 use sql::front::{Statement, parse};
 use sql::syntax::literal::constant;
@@ -20,11 +21,50 @@ pub enum Effect {
     Nothing,
 }
 
+/// A statement with its place in its file. Lines count from 1, and `column` is the number of characters before it.
+#[derive(Clone, Deserialize)]
+pub struct Located {
+    pub text: String,
+    line: usize,
+    column: usize,
+}
+
+/// Where a statement begins, in the text of its step and in its file.
+struct Start {
+    line_in_step: usize,
+    line: usize,
+    column: usize,
+}
+
 /// One statement, or schema changes that take effect together.
 pub struct Step {
     pub effect: Effect,
     pub text: String,
     pub actions: Vec<Action>,
+    starts: Vec<Start>,
+}
+
+impl Step {
+    /// An error of this step's text, with its position counted from the beginning of the file.
+    pub fn locate(&self, error: Error) -> Error {
+        locate(&self.starts, error)
+    }
+}
+
+fn locate(starts: &[Start], error: Error) -> Error {
+    let moved = || {
+        let (before, rest) = error.message.split_once(" at line ")?;
+        let (line, rest) = rest.split_once(", column ")?;
+        let (column, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+        let (line, column) = (line.parse::<usize>().ok()?, column.parse::<usize>().ok()?);
+        let start = starts.iter().rfind(|start| start.line_in_step <= line)?;
+        let column = if line == start.line_in_step { start.column + column } else { column };
+        Some(format!("{before} at line {}, column {column}{after}", start.line + line - start.line_in_step))
+    };
+    match moved() {
+        Some(message) => Error { message, ..error },
+        None => error,
+    }
 }
 
 /// An object as a statement names it. Columns and constraints begin with their table.
@@ -77,18 +117,28 @@ impl fmt::Display for Name {
 /// With `joins`, schema changes that follow one another are one step: they take effect together or not at all.
 ///
 /// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
-pub fn of(statements: Vec<String>, joins: bool) -> Result<Vec<Step>> {
+pub fn of(statements: Vec<Located>, joins: bool) -> Result<Vec<Step>> {
     // The parser needs a thread's stack.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
         let mut steps = Vec::<Step>::new();
-        for (number, text) in (1..).zip(statements) {
-            let (effect, actions) = analyze(&text).map_err(|error| error.about(format_args!("statement {number}")))?;
+        // The line of the last step's text on which a statement that joins it begins.
+        let mut next_line = 1;
+        for (number, Located { text, line, column }) in (1..).zip(statements) {
+            let start = |line_in_step| Start { line_in_step, line, column };
+            let (effect, actions) =
+                analyze(&text).map_err(|error| locate(&[start(1)], error).about(format_args!("statement {number}")))?;
+            let lines = text.matches('\n').count() + 2;
             match steps.last_mut() {
                 Some(last) if joins && effect == Effect::Schema && last.effect == effect => {
                     last.text += &format!("\n;\n{text}");
                     last.actions.extend(actions);
+                    last.starts.push(start(next_line));
+                    next_line += lines;
                 }
-                _ => steps.push(Step { effect, text, actions }),
+                _ => {
+                    steps.push(Step { effect, text, actions, starts: vec![start(1)] });
+                    next_line = 1 + lines;
+                }
             }
         }
         Ok(steps)

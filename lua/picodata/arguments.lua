@@ -26,6 +26,10 @@ local function is_address(word)
     return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not is_path
 end
 
+local function is_script(word)
+    return word:lower():endswith('.sql') and (word:find('/') or fio.path.exists(word))
+end
+
 -- The field of the parsed command line that holds a flag: `dry_run` for `--dry-run`.
 local function field_of(flag)
     return flag.field or (flag[1]:gsub('^%-+', ''):gsub('%-', '_'))
@@ -76,7 +80,8 @@ local function take_address(command, words)
     end
     local last, slot = words[#words], slots[#words]
     local is_port = last and last:find('^%d+$') and (not slot or slot.is_no_number)
-    if is_port or #words > #slots and command.takes_host_alone then return table.remove(words) end
+    local is_host = #words > #slots and command.takes_host_alone and not is_script(last)
+    if is_port or is_host then return table.remove(words) end
 end
 
 local function assign_arguments(command, words, given)
@@ -84,6 +89,7 @@ local function assign_arguments(command, words, given)
     if #words > #slots then
         local last = slots[#slots]
         local hint = last and last.is_list and 'separate names with commas, without spaces'
+            or command.reads_script and is_script(words[#slots + 1]) and 'give a script as standard input: < FILE'
             or 'usage: ' .. arguments.synopsis(command)
         arguments.refuse('%s does not take %s; %s', command.name, quoted(words[#slots + 1]), hint)
     end

@@ -4,6 +4,7 @@
 
 local arguments = require('picodata.arguments')
 local COMMANDS = require('picodata.commands')
+local output = require('picodata.output')
 
 local cli = {}
 
@@ -44,6 +45,7 @@ local function explain(words)
     if #group > 0 and ASKS_FOR_HELP[words[2]] then return print_help({words[1]}) end
     io.stderr:write(help(#group > 0 and group or COMMANDS) .. '\n')
     if #words == 0 then return 2 end
+    if #group > 0 and #words == 1 then return fail(words[1] .. ' needs one of the subcommands above', 2) end
     local name = table.concat(words, ' ', 1, math.min(#words, #group > 0 and 2 or 1))
     return fail(('"%s" is not a command'):format((name:gsub('%S*@', ''))), 2)
 end
@@ -63,6 +65,7 @@ function cli.main(words, program)
     local ok, result = pcall(run, {unpack(words)}, program)
     if ok then return result end
     if type(result) == 'table' and result.usage then return fail(result.usage, 2) end
+    if result == output.READER_HAS_LEFT then return 1 end
     if type(result) == 'cdata' then return fail(('error %d: %s'):format(result.code, result.message), 1) end
     return fail(tostring(result), 1)
 end

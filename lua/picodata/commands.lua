@@ -5,6 +5,7 @@
 --   flags              {'--name', value = 'AS SHOWN', help =, repeats =, field =}; a flag without `value` is a switch
 --   takes_assignments  it takes NAME=VALUE words
 --   connects           it takes an ADDRESS; with `takes_host_alone` also a host without a port, as its last word
+--   reads_script       it reads SQL from standard input, which its usage error says when a file is named
 --   run                gets the parsed command line, and returns the exit status or raises
 
 local cluster = require('picodata.cluster_cli')
@@ -39,7 +40,7 @@ return {
             {'--csv', help = 'print rows as CSV with a header'},
             {'--json', help = 'print the result of each statement as one line of JSON'},
         },
-        connects = true, takes_host_alone = true, run = cluster.sql,
+        connects = true, takes_host_alone = true, reads_script = true, run = cluster.sql,
     },
     {
         name = 'status', summary = 'show instances, replicasets and work; exits with 3 while the cluster is unhealthy',

@@ -92,6 +92,9 @@ function Session:execute(item, source)
     local is_accepted, parameter = pcall(session_parameters.read, item.text)
     if not is_accepted then return self:fail(parameter, item, source) end
     if parameter then return self:set(parameter) end
+    if self.options.dry_run and script.is_transaction(item.text) then
+        return self:fail('a transaction has no dry run: give its statements without BEGIN and COMMIT', item, source)
+    end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
     local text = (self.options.dry_run and 'EXPLAIN ' or '') .. item.text

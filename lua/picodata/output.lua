@@ -1,6 +1,7 @@
 -- Prints results as tables, CSV or JSON. Only a table on a terminal is shortened: pipes and files get every row,
 -- character and digit.
 
+local errno = require('errno')
 local ffi = require('ffi')
 local json = require('picodata.json')
 local terminal = require('picodata.terminal')
@@ -12,10 +13,14 @@ local TERMINAL_CELL_CHARS_MAX, TERMINAL_ROWS_MAX = 60, 1000
 local COLUMN_CHARS_MAX = 200
 local ESCAPES = {['\n'] = '\\n', ['\r'] = '\\r', ['\t'] = '\\t'}
 
+--- The error for a closed pipe. It needs no message: `head` closes its input on purpose.
+output.READER_HAS_LEFT = 'the output can not be written: its pipe is closed'
+
 --- Prints a line. Raises when it can not be written, so that an export to a full disk does not succeed.
 function output.line(text)
-    local is_written, reason = io.stdout:write(text, '\n')
-    if is_written then is_written, reason = io.stdout:flush() end
+    local is_written, reason, code = io.stdout:write(text, '\n')
+    if is_written then is_written, reason, code = io.stdout:flush() end
+    if code == errno.EPIPE then error(output.READER_HAS_LEFT, 0) end
     if not is_written then error('the output can not be written: ' .. reason, 0) end
 end
 

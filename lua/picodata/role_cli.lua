@@ -41,6 +41,7 @@ local function read_config(given, get_types)
     end
     if given.config then
         config = yaml_file.read(given.config, {strings = strings, variables = true})
+        if config == nil then config = {} end
         if type(config) ~= 'table' or #config > 0 then error(given.config .. ' has no lines NAME: VALUE', 0) end
     end
     for name, text in pairs(given.assignments) do config[name] = value_of(name, text, types[name]) end
@@ -131,7 +132,9 @@ end
 
 function commands.call(given)
     local is_json, args = pcall(json.decode, given.json or '[]')
-    if not is_json then error([[the arguments are an array in JSON, such as '["Ann", 17]']], 0) end
+    if not is_json or not (given.json or '['):find('^%s*%[') then
+        error([[the arguments are an array in JSON, such as '["Ann", 17]']], 0)
+    end
     output.json(call(given, 'call', given.name, args, {on = given.on}))
     return 0
 end

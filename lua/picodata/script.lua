@@ -191,6 +191,11 @@ local function is_within_transaction(was_within, text, at)
     return was_within or first == 'BEGIN' or first == 'START' and second == 'TRANSACTION'
 end
 
+--- Whether an item of a reader is a transaction.
+function script.is_transaction(text)
+    return is_within_transaction(false, text, 1)
+end
+
 -- Takes text in parts and gives what is complete in it. `begins` is where the text stands that was not given yet,
 -- `from` the last statement in it when it is a transaction, `at` how far it was looked at.
 local Reader = {}

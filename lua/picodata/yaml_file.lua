@@ -25,7 +25,11 @@ end
 
 --- The options of `picodata.start` in a file. `start` knows their types, and reads numbers from strings.
 function yaml_file.options(path)
-    return yaml_file.read(path, {strings = true, variables = true})
+    local options = yaml_file.read(path, {strings = true, variables = true})
+    if type(options) ~= 'table' or #options > 0 then
+        error(path .. ' has no table of options: write lines such as `name: i1`', 0)
+    end
+    return options
 end
 
 --- The manifest in the folder of a role, with all scalars as strings; empty if it is no map.

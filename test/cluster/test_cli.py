@@ -88,6 +88,8 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
         ("role deploy . DB --settle soon", "seconds"),
         ("role drop a b", 'does not take "b"'),
         ("role delpoy .", "not a command"),
+        ("role", "needs one of the subcommands"),
+        ("sql DB ./schema.sql", "< FILE"),
         ("demo strat", 'does not take "strat"'),
     ],
 )
@@ -147,6 +149,21 @@ def test_output_that_can_not_be_written_fails(shop):
         words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
         done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
     assert done.returncode == 1 and "can not be written" in done.stderr
+
+
+def test_a_reader_that_leaves_causes_no_message(shop):
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "w") as pipe:
+        words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
+        done = subprocess.run(words, env=environment(), stdout=pipe, stderr=subprocess.PIPE, text=True, timeout=60)
+    assert (done.returncode, done.stderr) == (1, "")
+
+
+def test_a_transaction_has_no_dry_run(shop):
+    status, _, err = run("sql", address(shop[0]), "--dry-run", "-c", "BEGIN; DELETE FROM t WHERE id = 1; COMMIT")
+    assert status == 1 and "without BEGIN and COMMIT" in err
+    assert shop[0].sql("SELECT name FROM t WHERE id = 1") == [["one"]]
 
 
 DUMP = """\\restrict key1
@@ -455,7 +472,9 @@ def test_an_instance_runs_from_a_yaml_file(workshop, tmp_path):
     [
         (None, "No such file"),
         ("a: [", "YAML"),
-        ("just words", "table of options"),
+        ("just words", "f.yaml has no table of options"),
+        ("", "f.yaml has no table of options"),
+        ("failure_domain:\n\tzone: a", "indent with spaces"),
         ("lissten: x", 'did you mean "listen"'),
         ("name: i1\ndata_dir: a\nname: i2", 'line 3: the key "name" is given twice'),
         ("name: i1\n---\npeers: [127.0.0.1:1]", "second document"),
@@ -480,6 +499,8 @@ def test_a_wrong_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
         ("a:\n  b: {\n  c: 'x',\n  }\n  d: y", {"a": {"b": {"c": "x"}, "d": "y"}}),
         ("a: 'x\n\n y\nz'\nb: z", {"a": "x\ny z", "b": "z"}),
         ("ä:\tx\nb:\t\ty", {"ä": "x", "b": "y"}),
+        ("a: [\n\tx:1,\n\ty:2\n]\nb: z", {"a": ["x:1", "y:2"], "b": "z"}),
+        ("a:\n  b: {\n\tc: 'x\n\ty'\n\t}\n  d: z", {"a": {"b": {"c": "x y"}, "d": "z"}}),
         ("a: !!binary MDA3", {"a": "007"}),
         ("a: x${y\nb: ${1}${#x}\nc: ${PW}${", {"a": "x${y", "b": "${1}${#x}", "c": "pw${"}),
     ],

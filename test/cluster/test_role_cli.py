@@ -82,6 +82,8 @@ def test_configuration_is_read_by_the_types_of_its_entries(cluster, tmp_path):
     wanted = {"key": "0123", "strict": False, "limits": {"a": 1}, "token": "a: b"}
     assert cluster[0].call("role.call", "typed.config") == wanted
     assert "TOKEN is not set" in role(*words[1:], status=1)
+    file.write_text("# nothing yet\n")
+    assert json.loads(role(*words[1:]))["key"] == "0123"
     assert "space after the colon" in role("configure", "typed", "limits={a:1}", at, status=2)
     assert json.loads(role("status", "typed", at, "--json"))["config"] == {**wanted, "token": "***"}
     (folder / "role.yaml").write_text(SCHEMA + "  key: {type: integer}\n")

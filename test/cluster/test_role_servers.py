@@ -109,3 +109,8 @@ def test_a_unix_socket_is_upgraded_and_removed(db, tmp_path_factory):
             assert version_at(connection) == version
     db.call("role.drop", "local")
     wait_until(lambda: not path.exists(), "the file to be removed")
+
+
+def test_a_port_that_is_in_use_is_named(db):
+    message = refusal("ROLE_FAILED", deploy, db, "late", serving(db.address.split(":")[1]))
+    assert "in use" in message and db.address in message, message

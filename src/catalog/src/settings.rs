@@ -119,7 +119,7 @@ impl Setting {
             let error = Error::new(Code::Config, format!("there is no setting \"{name}\""));
             match nearest(name, Self::ALL.iter().map(|setting| setting.name())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
-                None => error,
+                None => error.with_hint("`picodata settings` lists them"),
             }
         })
     }

@@ -98,7 +98,11 @@ impl Config {
         for (name, value) in entries(changes)? {
             if !self.schema.contains_key(name) {
                 let names = self.schema.keys().map(String::as_str);
-                return Err(missing(Code::Config, "entry of the configuration named", name, names));
+                let mut error = missing(Code::Config, "entry of the configuration named", name, names);
+                error
+                    .hint
+                    .get_or_insert_with(|| "a role's entries are declared under `config` in its role.yaml".into());
+                return Err(error);
             }
             config.given.insert(name.to_owned(), value.to_vec().into());
         }

@@ -9,6 +9,7 @@
 -- A listener is {socket, address, servers, changed}; a server is {owner, key, group, serve, handler}.
 local own = ...
 local core = require('picodata.core')
+local errno = require('errno')
 local fiber = require('fiber')
 local tcp_server = require('socket').tcp_server
 
@@ -107,7 +108,8 @@ function listeners.listen(server, host, port, given, timeout)
         close_unused(server.owner)
         listener = bind(host, port, options, timeout)
         if listener.socket == nil then
-            return nil, listener.address
+            -- Tarantool 2.6 gives no reason.
+            return nil, listener.address or ('can not listen on %s:%s: %s'):format(host, port, errno.strerror())
         end
         owned[server.owner] = owned[server.owner] or {}
         owned[server.owner][listener], listener.name = true, name

@@ -49,8 +49,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 /// The one argument: an absolute path at which there is nothing yet.
 fn target(args: &[u8]) -> Result<PathBuf> {
     let usage = || {
-        Error::new(Code::Argument, "picodata.backup takes a folder")
-            .with_hint("write an absolute path on the machine of the instance")
+        Error::new(Code::Argument, "picodata.backup takes a folder with an absolute path")
+            .with_hint("the folder is made on the machine of the instance")
     };
     let mut reader = Reader::new(args);
     if reader.array_len()? != 1 {

@@ -39,7 +39,7 @@ pub fn translate(error: DataFusionError) -> Error {
         DataFusionError::NotImplemented(message)
             if message.contains("undecorrelated") || message.contains("OuterReferenceColumn") =>
         {
-            inside_lateral("a subquery that reads another table's columns can not be read in this part of the query")
+            out_of_reach("a subquery that reads another table's columns can not be read in this part of the query")
         }
         DataFusionError::NotImplemented(message)
             if message.starts_with("Unsupported LIMIT") || message.starts_with("Unsupported OFFSET") =>
@@ -124,7 +124,7 @@ fn schema(error: &SchemaError) -> Error {
         }
         // All names were found before the query was planned.
         SchemaError::FieldNotFound { field, .. } => {
-            inside_lateral(format!("column \"{}\" can not be read in this part of the query", field.name))
+            out_of_reach(format!("column \"{}\" can not be read in this part of the query", field.name))
         }
         SchemaError::AmbiguousReference { field } => {
             Error::new(Code::InvalidStatement, format!("column \"{}\" could be of several tables", field.name))
@@ -134,10 +134,10 @@ fn schema(error: &SchemaError) -> Error {
     }
 }
 
-/// A subquery reads what is two levels away.
-fn inside_lateral(message: impl Into<String>) -> Error {
+/// A subquery reads an outer column that its place in the plan does not have.
+fn out_of_reach(message: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, message)
-        .with_hint("LATERAL reads the tables right before it: write CROSS JOIN LATERAL (...) behind them, or a join without LATERAL. unnest of a column belongs in the select list")
+        .with_hint("in a grouped query a subquery reads only the columns of GROUP BY; otherwise write it as a join. unnest of a column belongs in the select list")
 }
 
 fn plan(message: &str) -> Error {

@@ -10,9 +10,11 @@ use crate::engine::limits::counted::Made;
 use crate::engine::limits::memory::QueryPool;
 use crate::engine::plan::branches::BranchesStay;
 use crate::engine::plan::calls;
+use crate::engine::plan::correlation;
 use crate::engine::plan::dates;
 use crate::engine::plan::dependencies::{self, PutApart};
 use crate::engine::plan::filters::PushedInOrder;
+use crate::engine::plan::grouping;
 use crate::engine::plan::guards;
 use crate::engine::plan::join_keys;
 use crate::engine::plan::join_order::KeepsConditions;
@@ -24,6 +26,7 @@ use crate::engine::plan::recursive::Widened;
 use crate::engine::plan::simplify::SimplifiedRightly;
 use crate::engine::plan::sort_keys::KeepsSortKeys;
 use crate::engine::plan::sorts::PlanSorts;
+use crate::engine::plan::volatile_joins::UnlessVolatile;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{is_aggregate_by_spelling, respell, volatile};
 use crate::engine::run::provider::Names;
@@ -99,6 +102,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         rules.push(match rule.name() {
             "push_down_filter" => Arc::new(PushedInOrder(rule)),
             "simplify_expressions" => Arc::new(SimplifiedRightly(rule)),
+            "eliminate_join" => Arc::new(UnlessVolatile(rule)),
             "eliminate_cross_join" => Arc::new(KeepsConditions(rule)),
             "eliminate_duplicated_expr" => Arc::new(KeepsSortKeys(rule)),
             _ => rule,
@@ -197,7 +201,8 @@ impl Session {
         };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
         let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
-        let plan = calls::bind(plan).map_err(translate)?;
+        let plan =
+            correlation::complete(plan).and_then(grouping::of_columns).and_then(calls::bind).map_err(translate)?;
         check_columns(&plan).map_err(translate)?;
         Ok((meaning::apply(plan).map_err(translate)?, outputs))
     }

@@ -6,15 +6,19 @@
 //! moved aggregates, window functions and `unnest` in the values to the caller's nodes by then.
 //!
 //! A subquery that reads such a column is correlated, and `unnest` reads the outer rows of a correlated subquery twice.
-//! So these rows are materialized first (`once`), as are all volatile rows around a correlated subquery. A volatile subquery of a function is correlated with a random key of
-//! the row, which makes it run for each row.
+//! So these rows are materialized first (`once`), as are all volatile rows around a correlated subquery. A
+//! volatile subquery that is correlated, or part of a function, also reads a random key of the row. That makes it run for
+//! each row, and not once for all rows with equal outer values.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::convert::{convert_to, parse_type};
 use crate::engine::functions::{Function, wrong_types};
 use crate::engine::plan::once;
-use crate::engine::plan::unnest::{free, has_subquery, lateral_of, subquery_of, with_subquery};
+use crate::engine::plan::replace::{map_named, replaced, replaced_in_plan, replaced_in_subqueries};
+use crate::engine::plan::unnest::{
+    Outer, free, has_subquery, lateral_of, read_by_subqueries, subquery_of, with_subquery,
+};
 use crate::engine::types::arrow_type;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::array::ArrayRef;
@@ -26,7 +30,6 @@ use datafusion::datasource::source_as_provider;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::functions::string::uuid;
 use datafusion::logical_expr::expr::Case;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
@@ -104,6 +107,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     }
     let mut binder = Binder { names: 0 };
     let plan = plan.transform_up_deep(&mut |node| binder.node(node).map(Transformed::yes))?.data;
+    let plan = plan.transform_up_deep(&mut |node| binder.with_row_key(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
     plan.apply_deep(&mut |node| check_materialized(node).map(|()| TreeNodeRecursion::Continue))?;
     Ok(plan)
@@ -124,6 +128,11 @@ fn any_expr(plan: &LogicalPlan, is: &dyn Fn(&Expr) -> bool) -> DfResult<bool> {
         })
     })?;
     Ok(found)
+}
+
+/// Whether a plan or one of its subqueries calls a volatile function.
+pub fn is_volatile(plan: &LogicalPlan) -> bool {
+    any_expr(plan, &Expr::is_volatile_node).unwrap_or(true)
 }
 
 fn contains(expr: &Expr, is: &dyn Fn(&Expr) -> bool) -> bool {
@@ -166,8 +175,7 @@ fn has_shared(expr: &Expr) -> bool {
 }
 
 fn has_volatile_subquery(expr: &Expr) -> bool {
-    let is_volatile = |subquery: &Subquery| any_expr(&subquery.subquery, &Expr::is_volatile_node).unwrap_or(true);
-    contains(expr, &|part| subquery_of(part).is_some_and(is_volatile))
+    contains(expr, &|part| subquery_of(part).is_some_and(|subquery| is_volatile(&subquery.subquery)))
 }
 
 fn has_correlated_subquery(expr: &Expr) -> bool {
@@ -189,40 +197,6 @@ fn columns(plan: &LogicalPlan) -> Vec<Column> {
     plan.schema().columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).collect()
 }
 
-/// Changes the expressions of a node, which keep their names.
-fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Expr>) -> DfResult<LogicalPlan> {
-    let (names, is_sort) = (NamePreserver::new(&node), matches!(node, LogicalPlan::Sort(_)));
-    let mut named = |expr: Expr| {
-        let name = names.save(&expr);
-        change(expr).map(|expr| Transformed::yes(if is_sort { expr } else { name.restore(expr) }))
-    };
-    let changed = node.map_exprs(&mut |expr| match expr {
-        // Its members have names, and it has none.
-        Expr::GroupingSet(_) => expr.map_children(&mut named),
-        expr => named(expr),
-    })?;
-    Ok(changed.data)
-}
-
-/// Replaces the parts of an expression for which `other` returns one.
-fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
-    let changed = expr.transform_up(&mut |part| Ok(other(&part).map_or(Transformed::no(part), Transformed::yes)))?;
-    Ok(changed.data)
-}
-
-/// The same in the subqueries of an expression, at any depth.
-fn replaced_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
-    let changed = expr.transform_up(&mut |part| {
-        let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-        let plan = subquery.subquery.as_ref().clone().transform_up(&mut |node| {
-            let node = map_named(node, &mut |expr| replaced(replaced_in_subqueries(expr, other)?, other))?;
-            node.recompute_schema().map(Transformed::yes)
-        })?;
-        Ok(Transformed::yes(with_subquery(part, plan.data)))
-    })?;
-    Ok(changed.data)
-}
-
 struct Binder {
     /// Names that were given away.
     names: usize,
@@ -235,7 +209,6 @@ impl Binder {
     }
 
     fn node(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
-        let node = directly_above_sort(node);
         if !node.expressions().iter().any(has_shared) {
             return Ok(node);
         }
@@ -272,14 +245,7 @@ impl Binder {
         let shown = columns(&node);
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
         let node = map_named(node, &mut |expr| self.expression(expr, &mut inputs))?;
-        let mut inputs = inputs.into_iter();
-        let node = node.map_children(&mut |old| Ok(Transformed::yes(inputs.next().unwrap_or(old))))?;
-        let node = node.data.recompute_schema()?;
-        // A node that passes its input on passes the new columns on too.
-        match columns(&node).len() == shown.len() {
-            true => Ok(node),
-            false => LogicalPlanBuilder::from(node).project(shown.into_iter().map(Expr::Column))?.build(),
-        }
+        above(node, inputs, shown)
     }
 
     /// Outer calls go first: the arguments of inner ones may read theirs.
@@ -335,10 +301,7 @@ impl Binder {
             }
             _ => {
                 let (_, key) = self.add_outer_column(uuid().call(Vec::new()), inputs)?;
-                replaced_in_subqueries(body, &|part| {
-                    let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
-                    part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
-                })?
+                replaced_in_subqueries(body, &|part| keyed(part, &key))?
             }
         };
         Ok(Expr::Column(self.add_column(body, inputs)?.1))
@@ -346,13 +309,8 @@ impl Binder {
 
     /// Adds a column to the input that has all that the value reads. Returns the position of the input too.
     fn add_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(usize, Column)> {
-        let mut read: Vec<Column> = value.column_refs().into_iter().cloned().collect();
-        value.apply(&mut |part| {
-            if let Some(subquery) = subquery_of(part) {
-                read.extend(free(&subquery.subquery)?.into_iter().map(|(_, column)| column));
-            }
-            Ok(TreeNodeRecursion::Continue)
-        })?;
+        let mut read = read_by_subqueries(&value)?;
+        read.extend(value.column_refs().into_iter().cloned());
         read.retain(|column| inputs.iter().any(|input| input.schema().has_column(column)));
         let Some(at) = inputs.iter().position(|input| read.iter().all(|column| input.schema().has_column(column)))
         else {
@@ -372,6 +330,40 @@ impl Binder {
         Ok((column.clone(), Expr::OuterReferenceColumn(field, column)))
     }
 
+    /// Makes the volatile correlated subqueries of a node run for each row of its input.
+    fn with_row_key(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
+        let is_needed = match &node {
+            LogicalPlan::Join(join) => lateral_of(join).is_some_and(needs_row_key),
+            node => node.expressions().iter().any(has_subquery_without_key),
+        };
+        match node.inputs().first() {
+            Some(input) if is_needed && !is_one_row(input) && can_be_materialized(input)? => {}
+            _ => return Ok(node),
+        }
+        let shown = columns(&node);
+        let node = match node {
+            // The other conditions go first: they may choose an index, and leave fewer rows to materialize.
+            LogicalPlan::Filter(filter) => {
+                let (volatile, others): (Vec<Expr>, Vec<Expr>) =
+                    split_conjunction_owned(filter.predicate).into_iter().partition(has_subquery_without_key);
+                filtered(filtered(Arc::unwrap_or_clone(filter.input), others)?, volatile)?
+            }
+            node => node,
+        };
+        let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
+        let (_, key) = self.add_outer_column(uuid().call(Vec::new()), &mut inputs[..1])?;
+        let with_key = |part: &Expr| keyed(part, &key);
+        if let [_, lateral] = &mut inputs[..] {
+            *lateral = replaced_in_plan(lateral.clone(), &with_key)?;
+            return above(node, inputs, shown);
+        }
+        let mut in_subquery = |part: Expr| match subquery_of(&part).is_some_and(needs_row_key) {
+            true => replaced_in_subqueries(part, &with_key).map(Transformed::yes),
+            false => Ok(Transformed::no(part)),
+        };
+        above(map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))?, inputs, shown)
+    }
+
     /// Materializes the volatile rows that a node's correlated subqueries are computed for.
     fn with_stable_inputs(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         let is_lateral = matches!(&node, LogicalPlan::Join(join) if lateral_of(join).is_some());
@@ -388,7 +380,7 @@ impl Binder {
             node => node,
         };
         let node = node.map_children(&mut |input| {
-            let is_possible = free(&input)?.is_empty() && !reads_work_table(&input)?;
+            let is_possible = can_be_materialized(&input)?;
             let is_needed = has_volatile_rows(&input)?;
             Ok(Transformed::yes(if is_possible && is_needed { self.materialized(input)? } else { input }))
         })?;
@@ -405,6 +397,18 @@ impl Binder {
             Expr::Column(stored).alias_qualified(name.relation.clone(), &name.name)
         });
         LogicalPlanBuilder::from(plan).project(stored)?.alias(table.clone())?.project(restored)?.build()
+    }
+}
+
+/// A node above inputs with more columns. `shown` are the columns that it had.
+fn above(node: LogicalPlan, inputs: Vec<LogicalPlan>, shown: Vec<Column>) -> DfResult<LogicalPlan> {
+    let mut inputs = inputs.into_iter();
+    let node = node.map_children(&mut |old| Ok(Transformed::yes(inputs.next().unwrap_or(old))))?;
+    let node = node.data.recompute_schema()?;
+    // A node that passes its input on passes the new columns on too.
+    match columns(&node).len() == shown.len() {
+        true => Ok(node),
+        false => LogicalPlanBuilder::from(node).project(shown.into_iter().map(Expr::Column))?.build(),
     }
 }
 
@@ -437,17 +441,24 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Takes out a projection that only drops columns between a projection and a sort: `unnest` looks for the order of a
-/// LIMIT through one projection.
-fn directly_above_sort(mut node: LogicalPlan) -> LogicalPlan {
-    if let LogicalPlan::Projection(outer) = &mut node
-        && let LogicalPlan::Projection(inner) = &*outer.input
-        && matches!(&*inner.input, LogicalPlan::Sort(_))
-        && inner.expr.iter().all(|expr| matches!(expr, Expr::Column(_)))
-    {
-        outer.input = Arc::clone(&inner.input);
-    }
-    node
+/// A volatile function that reads the key of an outer row, and so is computed for each of them. None for all else.
+fn keyed(part: &Expr, key: &Expr) -> Option<Expr> {
+    let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
+    part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
+}
+
+/// Whether a subquery is volatile and correlated, and has no key of the outer row yet, as those of functions have.
+fn needs_row_key(subquery: &Subquery) -> bool {
+    let is_without_key = |outer: Vec<Outer>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));
+    is_volatile(&subquery.subquery) && free(&subquery.subquery).is_ok_and(is_without_key)
+}
+
+fn has_subquery_without_key(expr: &Expr) -> bool {
+    contains(expr, &|part| subquery_of(part).is_some_and(needs_row_key))
+}
+
+fn can_be_materialized(plan: &LogicalPlan) -> DfResult<bool> {
+    Ok(free(plan)?.is_empty() && !reads_work_table(plan)?)
 }
 
 /// Rows that depend on an outer query, or on the step of a recursive one, can not be computed first. They are read
@@ -461,7 +472,7 @@ fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
                        aggregated argument";
         return Err(unsupported(message));
     }
-    if !free(node)?.is_empty() && any_expr(node, &Expr::is_volatile_node)? {
+    if !free(node)?.is_empty() && is_volatile(node) {
         let message = "in a correlated subquery, a function with a subquery can not be volatile, nor take a volatile \
                        argument";
         return Err(unsupported(message));

@@ -9,7 +9,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::{AggregateFunction, Case, Cast, ScalarFunction};
+use datafusion::logical_expr::expr::{AggregateFunction, Case, Cast, ScalarFunction, WindowFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
@@ -81,15 +81,22 @@ pub fn only_where(condition: Expr, value: Expr, other: Option<Expr>) -> Expr {
 /// An aggregate that computes what it takes only of the rows that its FILTER lets through.
 pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> AggregateFunction {
     let Some(filter) = call.params.filter.as_deref() else { return call };
-    let is_guarded =
-        |arg: &Expr| matches!(arg, Expr::Case(Case { when_then_expr, .. }) if *when_then_expr[0].0 == *filter);
-    let guarded = |arg: Expr| match is_guarded(&arg) || !may_fail(&arg, schema) {
-        true => arg,
-        false => only_where(filter.clone(), arg, None),
-    };
+    let guarded = |arg: Expr| filtered_argument(arg, filter, schema);
     call.params.args = call.params.args.into_iter().map(guarded).collect();
     call.params.order_by.iter_mut().for_each(|key| key.expr = guarded(std::mem::take(&mut key.expr)));
     call
+}
+
+/// The same for an aggregate over a window.
+pub fn window_filtered_first(mut call: Box<WindowFunction>, schema: &DFSchema) -> Box<WindowFunction> {
+    let Some(filter) = call.params.filter.clone() else { return call };
+    call.params.args.iter_mut().for_each(|arg| *arg = filtered_argument(std::mem::take(arg), &filter, schema));
+    call
+}
+
+fn filtered_argument(arg: Expr, filter: &Expr, schema: &DFSchema) -> Expr {
+    let is_guarded = matches!(&arg, Expr::Case(Case { when_then_expr, .. }) if *when_then_expr[0].0 == *filter);
+    if is_guarded || !may_fail(&arg, schema) { arg } else { only_where(filter.clone(), arg, None) }
 }
 
 /// The optimised plan, with what may fail behind all else.

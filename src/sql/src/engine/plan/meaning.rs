@@ -223,7 +223,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             sorted.chain(&mut call.params.partition_by).for_each(|expr| {
                 *expr = by_length(std::mem::take(expr), schema).data;
             });
-            Ok(Transformed::yes(Expr::WindowFunction(call)))
+            Ok(Transformed::yes(Expr::WindowFunction(guards::window_filtered_first(call, schema))))
         }
         Expr::Negative(inner) => {
             match inner.get_type(schema).ok().and_then(|ty| arithmetic::negated(*inner.clone(), &ty)) {

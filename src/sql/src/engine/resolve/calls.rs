@@ -13,6 +13,7 @@
 
 use crate::engine::limits::depth;
 use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::plan::correlation::CALL;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::{planned_name, renamed};
 use crate::engine::resolve::order::sorts_of;
@@ -235,7 +236,7 @@ fn column_name(function: &str, arguments: &[Expr]) -> String {
     let mut hasher = DefaultHasher::new();
     function.hash(&mut hasher);
     arguments.iter().for_each(|argument| argument.to_string().hash(&mut hasher));
-    format!("__call_{:x}", hasher.finish())
+    format!("{CALL}{:x}", hasher.finish())
 }
 
 /// NULL of an argument's type. The front casts every argument but a decimal, whose digits the plan finds out later.

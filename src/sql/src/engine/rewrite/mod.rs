@@ -16,9 +16,11 @@
 //! | `CAST(a AS type)`, `(a - b)`                 | `as_written(CAST(a AS type), 'type')`, `as_written((a - b), '()')` |
 //! | `INTERVAL '1-2' YEAR TO MONTH` and the like  | `INTERVAL '14 months 0 days 0.000000 seconds'` |
 //! | `FROM b, LATERAL (...) AS c JOIN d ON ...`    | `FROM b CROSS JOIN LATERAL (...) AS c JOIN d ON ...` |
+//! | `ARRAY[a, b]`                                | `make_array(a, b)`                           |
 //! | `a COLLATE "C"`                              | `a`                                          |
 //! | `1e3`, `U&'\0061'`                           | an exact decimal, a plain text               |
 
+mod arrays;
 mod calls;
 mod grouping;
 mod interval;
@@ -28,7 +30,7 @@ mod rows;
 mod typed;
 pub mod volatile;
 
-use crate::syntax::parts;
+use crate::syntax::{fold, parts};
 pub use calls::is_aggregate_by_spelling;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -46,7 +48,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub fn respell(query: &mut Query) -> Result<()> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
-    walk::change(query, &mut Speller { names: 0, now_us, copies: Copies::new(), first_casts: HashMap::new() })
+    walk::change(query, &mut Speller { names: 0, now_us, copies: Copies::new(), first_casts: HashMap::new() })?;
+    arrays::as_calls(query)
 }
 
 struct Speller {
@@ -118,6 +121,7 @@ impl walk::Change for Speller {
         } else if let Some(other) = self.expression(expr)? {
             *expr = other;
         }
+        hide_row_number(expr);
         Ok(())
     }
 }
@@ -382,25 +386,29 @@ fn hide_groups(query: &mut Query) {
     *query = parts::select(items, vec![parts::alone(inner)], None);
 }
 
-/// A column as an expression: the planner takes those that a derived table was grouped by to determine its other columns, also
-/// of a LATERAL one, and adds these to the GROUP BY outside.
+/// The planner takes `row_number` for a key of its rows, with the effect that `hide_column` describes.
+fn hide_row_number(expr: &mut Expr) {
+    if let Expr::Function(function) = expr
+        && let Some(name) = function.name.0.last().and_then(|part| part.as_ident())
+        && function.over.is_some()
+        && fold(name).text == "row_number"
+    {
+        *expr = call("as_written", vec![std::mem::replace(expr, null()), text("()")]);
+    }
+}
+
+/// An item as a call: the planner takes the keys of a derived table's groups to determine its other columns, and adds these
+/// to the GROUP BY outside. That is wrong for a LATERAL one, and for grouping sets.
 fn hide_column(item: &mut SelectItem) {
     let (expr, alias) = match &*item {
-        SelectItem::UnnamedExpr(expr) => (expr, None),
-        SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
+        SelectItem::ExprWithAlias { expr, alias } => (expr.clone(), alias.clone()),
+        SelectItem::UnnamedExpr(expr @ Expr::CompoundIdentifier(names)) => match names.last() {
+            Some(name) => (expr.clone(), name.clone()),
+            None => return,
+        },
+        SelectItem::UnnamedExpr(expr @ Expr::Identifier(name)) => (expr.clone(), name.clone()),
         _ => return,
     };
-    let mut column = expr;
-    while let Expr::Nested(inner) = column {
-        column = inner;
-    }
-    let name = match column {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(names) => names.last(),
-        _ => None,
-    };
-    let Some(name) = name else { return };
-    let (expr, alias) = (expr.clone(), alias.unwrap_or(name).clone());
     *item = SelectItem::ExprWithAlias { expr: call("as_written", vec![expr, text("()")]), alias };
 }
 

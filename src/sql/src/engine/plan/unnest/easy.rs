@@ -5,8 +5,8 @@ use crate::engine::plan::unnest::groups::counts;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::expr::InSubquery;
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use datafusion::logical_expr::utils::{merge_schema, split_conjunction};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
 use generics::Tree;
 use std::collections::HashSet;
 
@@ -104,7 +104,8 @@ fn is_made_of(plan: &LogicalPlan, filter: &dyn Fn(&Expr) -> bool) -> bool {
     let inner = |plan: &LogicalPlan| is_made_of(plan, filter);
     match plan {
         LogicalPlan::TableScan(_) => true,
-        LogicalPlan::SubqueryAlias(alias) => inner(&alias.input),
+        // The engine takes a correlated filter out of a derived table, and loses the columns that it reads.
+        LogicalPlan::SubqueryAlias(alias) => !is_correlated(&alias.input) && inner(&alias.input),
         LogicalPlan::Projection(projection) => projection.expr.iter().all(is_inside) && inner(&projection.input),
         LogicalPlan::Filter(node) => filter(&node.predicate) && inner(&node.input),
         LogicalPlan::Join(join) => {
@@ -124,8 +125,29 @@ fn is_inside(expr: &Expr) -> bool {
     !has_subquery(expr) && !expr.contains_outer()
 }
 
+/// Whether a node divides by a variable or reads a value from a text. The engine computes a subquery for all rows of its
+/// tables, and these would fail for rows that no outer row is tied to.
+fn has_partial_function(node: &LogicalPlan) -> bool {
+    let schema = merge_schema(&node.inputs());
+    let is_text = |expr: &Expr| expr.get_type(&schema).is_ok_and(|ty| ty.is_string());
+    let is_partial = |part: &Expr| match part {
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => right.any_column_refs(),
+        Expr::Cast(cast) => is_text(&cast.expr) && !is_text(part),
+        Expr::ScalarFunction(call) => match (call.func.name(), &call.args[..]) {
+            ("decimal_divide" | "float_divide", [_, divisor]) => divisor.any_column_refs(),
+            ("convert_to", [value, ..]) => is_text(value) && !is_text(part),
+            _ => false,
+        },
+        _ => false,
+    };
+    node.expressions().iter().any(|expr| expr.exists(&mut |part| Ok(is_partial(part))).unwrap_or(true))
+}
+
 /// One aggregate without GROUP BY over a selection whose filters are correlated by equality only.
 fn is_tied_aggregate(plan: &LogicalPlan) -> bool {
+    if has_partial_function(plan) {
+        return false;
+    }
     match plan {
         LogicalPlan::Projection(projection) => {
             projection.expr.iter().all(is_inside) && is_tied_aggregate(&projection.input)

@@ -4,7 +4,7 @@
 use crate::engine::plan::unnest::push::{Domain, Pushed};
 use crate::engine::plan::unnest::{Unnester, column_exprs};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, Projection, SortExpr};
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Limit, LogicalPlan, Projection, Sort, SortExpr};
 use datafusion::prelude::ident;
 use std::sync::Arc;
 
@@ -41,6 +41,21 @@ impl Unnester {
             order.splice(0..0, column_exprs(&keys).into_iter().map(|key| key.sort(true, false)));
         }
         Ok((split.above(input)?, keys))
+    }
+
+    /// LIMIT above DISTINCT ON, with a sort between them: the order that the limit goes by is a part of the latter.
+    pub(super) fn limit_above_sort(&mut self, limit: &Limit, on: &DistinctOn) -> DfResult<LogicalPlan> {
+        let mut split = self.split(on)?;
+        let mut order = Vec::new();
+        for key in split.order.iter().flatten() {
+            let name = self.name("column");
+            split.outputs.push(key.expr.clone().alias(&name));
+            order.push(key.with_expr(ident(name)));
+        }
+        let input = split.projection.clone();
+        let sorted = LogicalPlan::Sort(Sort { expr: order, input: Arc::new(split.above(input)?), fetch: None });
+        let limited = LogicalPlan::Limit(Limit { input: Arc::new(sorted), ..limit.clone() });
+        Projection::try_new(column_exprs(&on.schema.columns()), Arc::new(limited)).map(LogicalPlan::Projection)
     }
 
     fn split(&mut self, on: &DistinctOn) -> DfResult<Split> {

@@ -60,6 +60,18 @@ pub fn free(plan: &LogicalPlan) -> DfResult<Vec<Outer>> {
     Ok(found)
 }
 
+/// The outer columns that the subqueries of an expression read.
+pub fn read_by_subqueries(expr: &Expr) -> DfResult<Vec<Column>> {
+    let mut read = Vec::new();
+    expr.apply(&mut |part| {
+        if let Some(subquery) = subquery_of(part) {
+            read.extend(free(&subquery.subquery)?.into_iter().map(|(_, column)| column));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(read)
+}
+
 fn collect(plan: &LogicalPlan, found: &mut Vec<Outer>) -> DfResult<()> {
     let here = merge_schema(&plan.inputs());
     plan.apply_exprs(&mut |expr| {

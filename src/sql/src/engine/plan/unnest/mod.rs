@@ -20,13 +20,14 @@ mod easy;
 mod first_rows;
 mod free;
 mod groups;
+mod needed;
 mod predicate;
 mod push;
 mod refresh;
 
 use crate::engine::errors::wrap;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::functions::core::expr_fn::coalesce;
@@ -37,9 +38,10 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 pub use easy::has_subquery;
-pub use free::{free, lateral_of, subquery_of, with_subquery};
+pub use free::{Outer, free, lateral_of, read_by_subqueries, subquery_of, with_subquery};
 use generics::Tree;
 use model::{Code, Error};
+use needed::Input;
 use push::{Domain, Pushed};
 pub use refresh::refreshed;
 use std::sync::Arc;
@@ -142,15 +144,18 @@ impl Unnester {
     }
 
     fn plan(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        Ok(plan.transform_up(&mut |node| self.node(with_nulls(node)?))?.data)
+        // LATERAL goes first and from the outside: the subqueries within it may read the left side of its join.
+        let plan = plan.transform_down(&mut |node| match node {
+            LogicalPlan::Join(mut join) if lateral_of(&join).is_some() => {
+                join.left = Arc::new(self.plan(Arc::unwrap_or_clone(join.left))?);
+                Ok(Transformed::new(self.lateral(&join)?, true, TreeNodeRecursion::Jump))
+            }
+            node => Ok(Transformed::no(node)),
+        })?;
+        Ok(plan.data.transform_up(&mut |node| self.node(with_nulls(node)?))?.data)
     }
 
     fn node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
-        if let LogicalPlan::Join(join) = &node
-            && lateral_of(join).is_some()
-        {
-            return self.lateral(join).map(Transformed::yes);
-        }
         if !node.expressions().iter().any(easy::has_subquery) {
             return Ok(Transformed::no(node));
         }
@@ -186,12 +191,13 @@ impl Unnester {
             return Ok(input);
         }
         let columns = input.schema().columns();
+        let mut input = Input::new(input);
         let mut predicates = Vec::with_capacity(hard.len());
         for expr in hard {
-            predicates.push(self.expression(expr, &mut input)?);
+            predicates.push(self.expression(expr, &mut input, &[])?);
         }
         let filtered =
-            LogicalPlan::Filter(Filter::try_new(conjunction(predicates).unwrap_or(lit(true)), Arc::new(input))?);
+            LogicalPlan::Filter(Filter::try_new(conjunction(predicates).unwrap_or(lit(true)), Arc::new(input.plan))?);
         LogicalPlanBuilder::from(filtered).project(column_exprs(&columns))?.build()
     }
 
@@ -205,13 +211,13 @@ impl Unnester {
             return Ok(Transformed::no(node));
         }
         let (columns, names) = (node.schema().columns(), NamePreserver::new(&node));
-        let mut input = input.clone();
+        let mut input = Input::new(input.clone());
         let mut exprs = Vec::new();
         for expr in node.expressions() {
             let name = names.save(&expr);
-            exprs.push(name.restore(self.expression(expr, &mut input)?));
+            exprs.push(name.restore(self.expression(expr, &mut input, &[])?));
         }
-        let plan = node.with_new_exprs(exprs, vec![input])?;
+        let plan = node.with_new_exprs(exprs, vec![input.plan])?;
         // What passes its input on passes the new columns on too.
         let plan = match plan.schema().fields().len() == columns.len() {
             true => plan,
@@ -240,9 +246,9 @@ impl Unnester {
                 seen.extend(comparison.expr.column_refs().into_iter().cloned());
             }
             if seen.iter().all(|column| left.schema().has_column(column)) {
-                self.subquery(part, &mut left).map(Transformed::yes)
+                self.subquery(part, &left.clone(), &mut left).map(Transformed::yes)
             } else if seen.iter().all(|column| right.schema().has_column(column)) {
-                self.subquery(part, &mut right).map(Transformed::yes)
+                self.subquery(part, &right.clone(), &mut right).map(Transformed::yes)
             } else {
                 let message = "a subquery in ON of an outer join looks at both sides of it: this is not supported";
                 Err(wrap(Error::new(Code::Unsupported, message)))
@@ -295,15 +301,6 @@ impl Unnester {
         LogicalPlanBuilder::from(joined).project(columns)?.build()
     }
 
-    /// An expression over `input`, which gets columns for its subqueries.
-    fn expression(&mut self, expr: Expr, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let replaced = expr.transform_up(&mut |part| match subquery_of(&part) {
-            Some(_) => self.subquery(part, input).map(Transformed::yes),
-            None => Ok(Transformed::no(part)),
-        })?;
-        Ok(replaced.data)
-    }
-
     /// The subquery for all combinations of values that `input` has; its keys, and the outer columns that they are.
     fn dependent(
         &mut self,
@@ -315,7 +312,8 @@ impl Unnester {
         if columns.is_empty() {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
-        let values = LogicalPlanBuilder::from(input.clone()).project(column_exprs(&columns))?.build()?;
+        let values = LogicalPlanBuilder::from(needed::source(input, &columns).clone());
+        let values = values.project(column_exprs(&columns))?.build()?;
         let domain = Domain { outer, plan: LogicalPlan::Distinct(Distinct::All(Arc::new(values))) };
         let (pushed, keys): Pushed = self.push(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))

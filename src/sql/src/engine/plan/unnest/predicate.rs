@@ -22,26 +22,27 @@ fn null() -> Expr {
 }
 
 impl Unnester {
-    /// Puts the subquery's result beside the rows of `input`, and gives what stands for it.
-    pub(super) fn subquery(&mut self, expr: Expr, input: &mut LogicalPlan) -> DfResult<Expr> {
+    /// Puts the subquery's result beside the rows of `input`, and gives what stands for it. It is computed for
+    /// `needing`, which are all or some of these rows.
+    pub(super) fn subquery(&mut self, expr: Expr, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
         match expr {
             Expr::Exists(exists) => {
-                let found = self.exists(&exists.subquery.subquery, input)?;
+                let found = self.exists(&exists.subquery.subquery, needing, input)?;
                 Ok(if exists.negated { found.is_null() } else { found.is_not_null() })
             }
-            Expr::ScalarSubquery(subquery) => self.scalar(&subquery.subquery, input),
+            Expr::ScalarSubquery(subquery) => self.scalar(&subquery.subquery, needing, input),
             Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                let found = self.within(*expr, &subquery.subquery, input)?;
+                let found = self.within(*expr, &subquery.subquery, needing, input)?;
                 Ok(if negated { Expr::Not(Box::new(found)) } else { found })
             }
-            Expr::SetComparison(comparison) => self.quantified(comparison, input),
+            Expr::SetComparison(comparison) => self.quantified(comparison, needing, input),
             other => Ok(other),
         }
     }
 
-    fn answer(&mut self, input: &LogicalPlan, plan: &LogicalPlan) -> DfResult<Answer> {
+    fn answer(&mut self, needing: &LogicalPlan, plan: &LogicalPlan) -> DfResult<Answer> {
         let Some(value) = plan.schema().columns().into_iter().next() else { return Err(unsupported(plan)) };
-        let (inner, keys, outer) = self.dependent(input, plan)?;
+        let (inner, keys, outer) = self.dependent(needing, plan)?;
         let name = self.name("value");
         let mut exprs = vec![Expr::Column(value).alias(&name)];
         let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
@@ -52,8 +53,8 @@ impl Unnester {
     }
 
     /// A column that is not NULL beside the rows that the subquery has rows for.
-    fn exists(&mut self, plan: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let (inner, keys, outer) = self.dependent(input, plan)?;
+    fn exists(&mut self, plan: &LogicalPlan, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+        let (inner, keys, outer) = self.dependent(needing, plan)?;
         let (mark, names) = (self.name("mark"), keys.iter().map(|_| self.name("key")).collect::<Vec<_>>());
         let named = column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name));
         let found = if keys.is_empty() {
@@ -68,8 +69,8 @@ impl Unnester {
         Ok(Expr::Column(Column::new_unqualified(mark)))
     }
 
-    fn scalar(&mut self, plan: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(input, plan)?;
+    fn scalar(&mut self, plan: &LogicalPlan, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
         if gives_one_row(plan) {
             beside(input, inner, Vec::new(), &outer, &keys)?;
             return Ok(Expr::Column(value));
@@ -83,8 +84,14 @@ impl Unnester {
     }
 
     /// `x IN (subquery)`: counts tell an empty subquery and one with a NULL, the distinct values tell a match.
-    fn within(&mut self, x: Expr, plan: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(input, plan)?;
+    fn within(
+        &mut self,
+        x: Expr,
+        plan: &LogicalPlan,
+        needing: &LogicalPlan,
+        input: &mut LogicalPlan,
+    ) -> DfResult<Expr> {
+        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
         let (mark, same) = (self.name("mark"), self.name("same"));
         let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
@@ -138,16 +145,21 @@ impl Unnester {
     }
 
     /// `x op ANY | ALL (subquery)`: equality with any is IN, the rest follows from the least and the greatest value.
-    fn quantified(&mut self, comparison: SetComparison, input: &mut LogicalPlan) -> DfResult<Expr> {
+    fn quantified(
+        &mut self,
+        comparison: SetComparison,
+        needing: &LogicalPlan,
+        input: &mut LogicalPlan,
+    ) -> DfResult<Expr> {
         use Operator as O;
         let SetComparison { expr: x, subquery, op, quantifier } = comparison;
         let (x, plan, is_any) = (*x, &subquery.subquery, quantifier == SetQuantifier::Any);
         match (op, is_any) {
-            (O::Eq, true) => return self.within(x, plan, input),
-            (O::NotEq, false) => return self.within(x, plan, input).map(|found| Expr::Not(Box::new(found))),
+            (O::Eq, true) => return self.within(x, plan, needing, input),
+            (O::NotEq, false) => return self.within(x, plan, needing, input).map(|found| Expr::Not(Box::new(found))),
             _ => {}
         }
-        let Answer { plan: inner, value, keys, outer } = self.answer(input, plan)?;
+        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
         let (least, greatest) = (self.name("least"), self.name("greatest"));
         let aggregates =

@@ -166,9 +166,7 @@ impl Unnester {
     /// LIMIT is for each combination of outer values: rows are numbered within it.
     fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<Pushed> {
         // A projection above the sort gives the same rows.
-        if let LogicalPlan::Projection(projection) = &*limit.input
-            && !matches!(&*projection.input, LogicalPlan::Projection(_))
-        {
+        if let LogicalPlan::Projection(projection) = &*limit.input {
             let below = LogicalPlan::Limit(Limit { input: projection.input.clone(), ..limit.clone() });
             let swapped =
                 LogicalPlan::Projection(projection.clone()).with_new_exprs(projection.expr.clone(), vec![below])?;
@@ -176,6 +174,10 @@ impl Unnester {
         }
         let (input, order) = match &*limit.input {
             LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
+            LogicalPlan::Distinct(Distinct::On(on)) if on.sort_expr.is_some() => {
+                let sorted = self.limit_above_sort(limit, on)?;
+                return self.push(&sorted, domain);
+            }
             _ => (&limit.input, Vec::new()),
         };
         let here = input.schema().clone();

@@ -1,0 +1,140 @@
+//! Gives correlated subqueries the outer columns that they read. DataFusion's planner does not look inside a subquery
+//! when it works out what an expression reads, so it leaves three things undone:
+//!
+//! | query                                           | completed by                                         |
+//! |-------------------------------------------------|------------------------------------------------------|
+//! | `FROM t, LATERAL (SELECT (SELECT t.a))`         | marking the join as a lateral one                    |
+//! | `SELECT id FROM t ORDER BY (SELECT t.a)`        | passing `t.a` through the select list to the sort    |
+//! | `SELECT price(t.a % 3) FROM t GROUP BY t.a % 3` | reading the group's key in the query of the function |
+
+use crate::engine::plan::replace::{map_named, replaced, replaced_in_subqueries};
+use crate::engine::plan::unnest::{free, has_subquery, lateral_of, read_by_subqueries, subquery_of};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, ExprSchema, JoinType, Spans};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{Aggregate, Expr, Join, LogicalPlan, Projection, Sort, Subquery};
+use generics::{Plan, Tree};
+use std::sync::Arc;
+
+/// The prefix of the name of the column that the query of a user's function returns.
+pub const CALL: &str = "__call_";
+
+/// The planner's output, in which each subquery finds its outer columns in the input of its node.
+pub fn complete(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let search = plan.apply_deep(&mut |node| match node {
+        LogicalPlan::Subquery(_) => Ok(TreeNodeRecursion::Stop),
+        _ => Ok(TreeNodeRecursion::Continue),
+    })?;
+    if search != TreeNodeRecursion::Stop {
+        return Ok(plan);
+    }
+    let completed = plan.transform_up_deep(&mut |node| {
+        let node = match node {
+            LogicalPlan::Join(join) => LogicalPlan::Join(marked_lateral(join)?),
+            node if node.expressions().iter().any(has_subquery) => match reading_keys(node)? {
+                LogicalPlan::Sort(sort) => with_sort_columns(sort)?,
+                node => node,
+            },
+            node => node,
+        };
+        Ok(Transformed::yes(node))
+    })?;
+    Ok(completed.data)
+}
+
+fn marked_lateral(mut join: Join) -> DfResult<Join> {
+    if lateral_of(&join).is_some() || !matches!(join.join_type, JoinType::Inner | JoinType::Left) {
+        return Ok(join);
+    }
+    let outer = free(&join.right)?;
+    if outer.iter().any(|(_, column)| join.left.schema().has_column(column)) {
+        let outer_ref_columns = outer.into_iter().map(|(field, column)| Expr::OuterReferenceColumn(field, column));
+        let lateral =
+            Subquery { subquery: join.right, outer_ref_columns: outer_ref_columns.collect(), spans: Spans::new() };
+        join.right = Arc::new(LogicalPlan::Subquery(lateral));
+    }
+    Ok(join)
+}
+
+fn with_sort_columns(sort: Sort) -> DfResult<LogicalPlan> {
+    let LogicalPlan::Projection(list) = &*sort.input else { return Ok(LogicalPlan::Sort(sort)) };
+    let mut exprs = list.expr.clone();
+    for key in &sort.expr {
+        for column in read_by_subqueries(&key.expr)? {
+            let is_dropped = list.input.schema().has_column(&column) && !list.schema.has_column(&column);
+            let column = Expr::Column(column);
+            if is_dropped && !exprs.contains(&column) {
+                exprs.push(column);
+            }
+        }
+    }
+    if exprs.len() == list.expr.len() {
+        return Ok(LogicalPlan::Sort(sort));
+    }
+    let shown = list.schema.columns().into_iter().map(Expr::Column).collect();
+    let input = Arc::new(LogicalPlan::Projection(Projection::try_new(exprs, Arc::clone(&list.input))?));
+    Projection::try_new(shown, Arc::new(LogicalPlan::Sort(Sort { input, ..sort }))).map(LogicalPlan::Projection)
+}
+
+/// An expression of GROUP BY, for the subqueries above the groups.
+struct Key {
+    /// The expression as it stands in a subquery.
+    written: Expr,
+    /// The reference to its column.
+    reference: Expr,
+    /// Whether its columns are keys too. A subquery that the user wrote reads those then, as in PostgreSQL; in grouping
+    /// sets that gives other values.
+    is_of_keys: bool,
+}
+
+fn reading_keys(node: LogicalPlan) -> DfResult<LogicalPlan> {
+    let keys = groups_below(&node).map(computed_keys).transpose()?.unwrap_or_default();
+    if keys.is_empty() {
+        return Ok(node);
+    }
+    let mut in_subquery = |part: Expr| {
+        let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
+        let is_call = subquery.subquery.schema().fields().iter().any(|field| field.name().starts_with(CALL));
+        let reference = |inner: &Expr| {
+            let key = keys.iter().find(|key| (is_call || !key.is_of_keys) && key.written == *inner)?;
+            Some(key.reference.clone())
+        };
+        replaced_in_subqueries(part, &reference).map(Transformed::yes)
+    };
+    map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))
+}
+
+/// The groups that a node's expressions are computed for, if its SELECT has any.
+fn groups_below(node: &LogicalPlan) -> Option<&Aggregate> {
+    let input = *node.inputs().first()?;
+    match input {
+        LogicalPlan::Aggregate(aggregate) => Some(aggregate),
+        LogicalPlan::Filter(_) | LogicalPlan::Window(_) => groups_below(input),
+        LogicalPlan::Projection(_) if matches!(node, LogicalPlan::Sort(_)) => groups_below(input),
+        _ => None,
+    }
+}
+
+fn computed_keys(groups: &Aggregate) -> DfResult<Vec<Key>> {
+    let as_outer = |part: &Expr| {
+        let column = part.try_as_col()?;
+        let field = groups.input.schema().field_from_column(column).ok()?;
+        Some(Expr::OuterReferenceColumn(Arc::clone(field), column.clone()))
+    };
+    let mut keys = Vec::new();
+    for (at, key) in grouping_set_to_exprlist(&groups.group_expr)?.into_iter().enumerate() {
+        let mut read = read_by_subqueries(key)?;
+        read.extend(key.column_refs().into_iter().cloned());
+        if read.is_empty() || matches!(key, Expr::Column(_)) {
+            continue;
+        }
+        let (qualifier, field) = groups.schema.qualified_field(at);
+        keys.push(Key {
+            written: replaced(key.clone(), &as_outer)?,
+            reference: Expr::OuterReferenceColumn(Arc::clone(field), Column::from((qualifier, field))),
+            is_of_keys: read.iter().all(|column| groups.schema.has_column(column)),
+        });
+    }
+    Ok(keys)
+}

@@ -1,0 +1,140 @@
+//! The rows for which a subquery is needed. `CASE WHEN t.a <> 0 THEN (SELECT 1 / t.a) END` is computed for the outer
+//! values of only those rows where the condition holds, so that it does not fail for the others.
+
+use crate::engine::plan::calls::is_volatile;
+use crate::engine::plan::guards::may_fail;
+use crate::engine::plan::unnest::{Unnester, free, has_subquery, subquery_of};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, JoinType};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, binary_expr, lit};
+use generics::{Plan, Tree};
+use std::sync::Arc;
+
+/// When an expression reads its next operand.
+#[derive(Clone, Copy)]
+enum Reads {
+    Always,
+    /// AND and OR: unless the first operand has this value.
+    Unless(bool),
+    /// `coalesce`: while all operands are NULL.
+    WhileNull,
+    /// `CASE WHEN` with this number of branches.
+    ByBranch(usize),
+}
+
+impl Reads {
+    fn of(expr: &Expr) -> Self {
+        match expr {
+            Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => Self::Unless(false),
+            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => Self::Unless(true),
+            Expr::ScalarFunction(call) if call.func.name() == "coalesce" => Self::WhileNull,
+            Expr::Case(case) if case.expr.is_none() => Self::ByBranch(case.when_then_expr.len()),
+            _ => Self::Always,
+        }
+    }
+
+    /// The conditions under which the operand behind `before` is read.
+    fn conditions(self, before: &[Expr]) -> Vec<Expr> {
+        let is_not = |expr: &Expr, value: bool| binary_expr(expr.clone(), Operator::IsDistinctFrom, lit(value));
+        match self {
+            Self::Always => Vec::new(),
+            Self::Unless(value) => before.iter().map(|first| is_not(first, value)).collect(),
+            Self::WhileNull => before.iter().cloned().map(Expr::is_null).collect(),
+            Self::ByBranch(branches) => {
+                let of_branch = |branch: &[Expr]| match branch {
+                    [chosen] => split_conjunction(chosen).into_iter().cloned().collect(),
+                    passed => vec![is_not(&passed[0], true)],
+                };
+                before.chunks(2).take(branches).flat_map(of_branch).collect()
+            }
+        }
+    }
+}
+
+/// The input of a node, which gets columns for the node's subqueries.
+pub(super) struct Input {
+    pub plan: LogicalPlan,
+    /// Subqueries that are computed for all rows, and what stands for them: equal expressions have to stay equal.
+    joined: Vec<(Expr, Expr)>,
+}
+
+impl Input {
+    pub fn new(plan: LogicalPlan) -> Self {
+        Self { plan, joined: Vec::new() }
+    }
+}
+
+impl Unnester {
+    /// An expression without its subqueries. Its value is read where all of `needed` hold.
+    pub(super) fn expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
+        let (reads, mut before) = (Reads::of(&expr), Vec::new());
+        let changed = expr.map_children(&mut |operand| {
+            let operand = match has_subquery(&operand) {
+                true => self.expression(operand, input, &[needed, &reads.conditions(&before)].concat())?,
+                false => operand,
+            };
+            before.push(operand.clone());
+            Ok(Transformed::yes(operand))
+        })?;
+        let expr = changed.data;
+        let Some(subquery) = subquery_of(&expr) else { return Ok(expr) };
+        if let Some((_, value)) = input.joined.iter().find(|(known, _)| *known == expr) {
+            return Ok(value.clone());
+        }
+        let rows = needing(&subquery.subquery, &input.plan, needed)?;
+        let is_shared = rows.is_none() && !is_volatile(&subquery.subquery);
+        let value = self.subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
+        if is_shared {
+            input.joined.push((expr, value.clone()));
+        }
+        Ok(value)
+    }
+}
+
+/// The rows of `input` that a subquery is computed for; None for all. Conditions that may fail themselves are left out:
+/// as filters they could be moved to rows that the query never computes them for.
+fn needing(subquery: &LogicalPlan, input: &LogicalPlan, needed: &[Expr]) -> DfResult<Option<LogicalPlan>> {
+    let schema = input.schema();
+    let is_usable = |condition: &&Expr| {
+        let is_boolean = condition.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
+        is_boolean && !condition.is_volatile() && !may_fail(condition, schema)
+    };
+    let Some(condition) = conjunction(needed.iter().filter(is_usable).cloned()) else { return Ok(None) };
+    if !has_failing(subquery)? {
+        return Ok(None);
+    }
+    let mut read: Vec<Column> = free(subquery)?.into_iter().map(|(_, column)| column).collect();
+    read.extend(condition.column_refs().into_iter().cloned());
+    Ok(Some(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(source(input, &read).clone()))?)))
+}
+
+/// The smallest part of a plan that has the same combinations of values in some columns. Above all it leaves out the
+/// subqueries that were joined before, with which each further one would at least double the size of the plan.
+pub(super) fn source<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
+    match plan {
+        LogicalPlan::Join(join)
+            if join.join_type == JoinType::Left
+                && columns.iter().all(|column| join.left.schema().has_column(column)) =>
+        {
+            source(&join.left, columns)
+        }
+        LogicalPlan::Projection(list)
+            if columns.iter().all(|column| list.expr.iter().any(|expr| expr.try_as_col() == Some(column))) =>
+        {
+            source(&list.input, columns)
+        }
+        _ => plan,
+    }
+}
+
+fn has_failing(plan: &LogicalPlan) -> DfResult<bool> {
+    let search = plan.apply_deep(&mut |node| {
+        let schema = merge_schema(&node.inputs());
+        let is_found = node.expressions().iter().any(|expr| may_fail(expr, &schema));
+        Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(search == TreeNodeRecursion::Stop)
+}

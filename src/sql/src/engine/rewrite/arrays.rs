@@ -1,0 +1,44 @@
+//! `ARRAY[a, b]` as a call of `make_array`: DataFusion plans the elements of the former without the outer queries and
+//! the WITH queries that they can see.
+
+use crate::engine::rewrite::call;
+use generics::walk;
+use model::Result;
+use sqlparser::ast::{Expr, Query};
+
+/// Rewrites the arrays that read a column or a query. It comes last, since other rewrites look for `ARRAY[...]`.
+pub fn as_calls(query: &mut Query) -> Result<()> {
+    walk::change(query, &mut Arrays { names: 0, before: Vec::new() })
+}
+
+struct Arrays {
+    /// The number of columns and queries so far.
+    names: usize,
+    /// That number at the start of each array around the place.
+    before: Vec<usize>,
+}
+
+impl walk::Change for Arrays {
+    fn enter_query(&mut self, _: &mut Query) -> Result<()> {
+        self.names += 1;
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        match expr {
+            Expr::CompoundIdentifier(_) => self.names += 1,
+            Expr::Array(_) => self.before.push(self.names),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Array(array) = expr
+            && self.before.pop() != Some(self.names)
+        {
+            *expr = call("make_array", std::mem::take(&mut array.elem));
+        }
+        Ok(())
+    }
+}

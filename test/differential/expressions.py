@@ -75,16 +75,30 @@ class Expressions:
         def one(of=kind):
             return self.value(of, scope, depth - 1)
 
-        calls = [function for function in self.functions if function[2] == kind]
         pick = self.random.random()
-        if calls and pick < 0.1:
-            name, parameters, _ = self.random.choice(calls)
-            return Term(f"{name}({', '.join(one(of).text for of in parameters)})", kind)
+        if pick < 0.1 and (call := self.call(kind, scope, depth)):
+            return call
         if pick < 0.17:
             return Term(f"{self.random.choice(['COALESCE', 'NULLIF'])}({one()}, {one()})", kind)
         if pick < 0.24:
             return Term(f"CASE WHEN {one('boolean')} THEN {one()} ELSE {one()} END", kind)
         return getattr(self, f"_{kind}")(one)
+
+    def call(self, kind, scope, depth=2):
+        """A call of an SQL function, often with others as arguments. None if no function returns this kind."""
+        found = [function for function in self.functions if function[2] == kind]
+        if not found:
+            return None
+
+        def argument(of):
+            inner = depth > 0 and self.chance(0.3) and self.call(of, scope, depth - 1)
+            return inner or self.value(of, scope, max(depth - 1, 0))
+
+        name, parameters, _ = self.random.choice(found)
+        return Term(f"{name}({', '.join(argument(of).text for of in parameters)})", kind)
+
+    def any_call(self, scope):
+        return self.call(self.random.choice(self.functions)[2], scope, 1)
 
     def condition(self, scope, depth=2):
         return self._boolean(lambda kind: self.value(kind, scope, depth - 1))

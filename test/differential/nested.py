@@ -164,18 +164,17 @@ class Nested(Expressions):
         left, right = self.random.choice(whole if whole and self.chance(0.7) else pairs)
         return infix(left, "=" if self.chance(0.6) else self.random.choice(COMPARISONS), right, COMPARISON, "boolean")
 
-    def _join(self, left, depth, is_correlated):
+    def _join(self, left, depth, outer):
         word = self.random.choice(["JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN", "LATERAL"])
-        # docs/sql.md lists LATERAL across two levels as not supported.
-        if word == "LATERAL" and not is_correlated:
-            query = self._query(max(depth - 2, 0), left.scope)
+        if word == "LATERAL":
+            query = self._query(self.random.randint(0, max(depth - 1, 0)), [*left.scope, *outer])
             right = self._aliased(f"LATERAL ({query.text})", query)
             joined = self.random.choice([f"CROSS JOIN {right.text}", f"LEFT JOIN {right.text} ON TRUE"])
         else:
             right = self._factor(self.random.randint(0, max(depth - 1, 0)), (), self.named)
             condition = self._tie(left.scope, right.scope)
             # PostgreSQL joins FULL by equality only.
-            if word == "LATERAL" or (word == "FULL JOIN" and " = " not in condition.text):
+            if word == "FULL JOIN" and " = " not in condition.text:
                 word = "JOIN"
             joined = f"{word} {right.text} ON {condition}"
         # With NULLs in both keys, a row that a FULL JOIN fills up looks like another.
@@ -183,9 +182,9 @@ class Nested(Expressions):
         return Rows(f"{left.text} {joined}", left.scope + right.scope, left.key + right.key if has_key else None)
 
     def _rows(self, depth, outer, source):
-        rows = source or self._factor(depth, (), self.named)
+        rows = source or self._factor(depth, outer if self.chance(0.3) else (), self.named)
         if self.chance(0.2):
-            rows = self._join(rows, depth, bool(outer))
+            rows = self._join(rows, depth, outer)
         conditions = [self._tie(rows.scope, outer)] if outer else []
         if self.chance(0.2):
             # Most conditions hold for few rows, and three levels of them would leave none.
@@ -271,6 +270,9 @@ class Nested(Expressions):
         if has_sets and not re.fullmatch(r"FROM n\d \w+", rows.text):
             rows = self._fenced(rows)
         keys = self._keys(rows.scope, 3) if self.chance(0.94) else []
+        # PostgreSQL inlines functions first, and then mistakes the keys of grouping sets for one another.
+        if keys and not has_sets and self.chance(0.08):
+            keys.append(self.any_call(rows.scope))
         listed = ", ".join(key.text for key in keys)
         values = [
             self._list(rows.scope) if self.chance(0.4) else self._summary(rows.scope, "")
@@ -332,6 +334,8 @@ class Nested(Expressions):
             items = list(dict.fromkeys(items + rows.key))
         if self.chance(0.25):
             items.append(self.value(self.random.choice(KINDS), scope + windows))
+        if self.chance(0.08):
+            items.append(self.any_call(scope))
         if self.chance(0.05):
             items.append(self.random.choice(items))
         columns = [term for term in scope if term.name]
@@ -377,7 +381,11 @@ class Nested(Expressions):
         last = self.random.sample(last or outputs, len(last or outputs))
         first = [self.random.choice(outputs)] if self.chance(0.5) else []
         if rows and self.chance(0.3):
-            first = self._keys(rows.scope)
+            first, columns = self._keys(rows.scope), [term for term in rows.scope if term.name]
+            if self.chance(0.15):
+                first.insert(0, self.any_call(rows.scope))
+            elif columns and self.chance(0.08):
+                first.insert(0, self._subquery("whole", columns, 1))
             last = rows.key if rows.key and self.chance(0.5) else last
         if pick < 0.4 and not is_scalar:
             return Relation(f"{query.text} ORDER BY {self._sorted_by(first or last[:1])}", query.columns, query.key)

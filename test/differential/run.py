@@ -16,6 +16,7 @@ import decimal
 import math
 import os
 import random
+import re
 import sys
 import time
 
@@ -31,9 +32,8 @@ NESTED_SHARE = 0.5
 LIMITS = ("LIMIT_EXCEEDED", "statement timeout", "TIMEOUT")
 # Flat queries meet these by chance. Nested ones avoid all that is not supported, so each refusal of one counts.
 KNOWN_REFUSALS = (
-    # Listed in docs/sql.md: a subquery in ON of an outer join, and one in LATERAL that reads tables outside of it.
+    # Listed in docs/sql.md: a subquery in ON of an outer join.
     "looks at both sides",
-    "can not be read in this part",
     # PostgreSQL does not see a table's key in a column that USING merges from two types.
     "must appear in the GROUP BY",
 )
@@ -72,6 +72,11 @@ def same(left, right, ordered):
     return all(len(a) == len(b) and all(map(equal, a, b)) for a, b in zip(left, right, strict=True))
 
 
+def without_names(message):
+    """A message that is the same for all refusals of its kind."""
+    return re.sub(r'"[^"]*"', '"..."', message)
+
+
 class Tester:
     def __init__(self, seed, sides, reference, nested_share=NESTED_SHARE):
         self.seed, self.sides, self.reference, self.nested_share = seed, sides, reference, nested_share
@@ -105,15 +110,20 @@ class Tester:
         reason = next((reason for reason in known if any(reason in error for error in errors)), None)
         if reason or len(errors) == len(answers):
             self.refused += 1
-            self.reasons[reason or "refused by all"] += 1
+            self.reasons[reason or f"refused by all: {without_names(errors[-1])}"] += 1
         elif errors or not all(same(answers[-1][1], answer, ordered) for _, answer in answers[:-1]):
             self.report(setup, sql, answers, ordered)
+
+    def compare_refused(self, setup, queries, answers):
+        """Compares the first query of a check that our side refused: the others have to refuse it too."""
+        sql = next(sql for sql, answer in zip(queries, answers, strict=True) if isinstance(answer, Exception))
+        self.compare(setup, sql, False, LIMITS + KNOWN_REFUSALS)
 
     def check_partitions(self, setup, base, parts):
         side = self.sides[0]
         whole, pieces = self.ask(side, base), [self.ask(side, part) for part in parts]
         if isinstance(whole, Exception) or any(isinstance(piece, Exception) for piece in pieces):
-            self.refused += 1
+            self.compare_refused(setup, [base, *parts], [whole, *pieces])
         elif not same(whole, [row for piece in pieces for row in piece], False):
             self.report(
                 setup, f"TLP: {base}\n" + "\n".join(parts), [("whole", whole), *zip("pnu", pieces, strict=True)]
@@ -123,7 +133,7 @@ class Tester:
         side = self.sides[0]
         answers = self.ask(side, filtered), self.ask(side, counted)
         if any(isinstance(answer, Exception) for answer in answers):
-            self.refused += 1
+            self.compare_refused(setup, [filtered, counted], answers)
         elif not same(*answers, False):
             self.report(setup, f"NoREC: {filtered}\n{counted}", list(zip(("filter", "sum"), answers, strict=True)))
 

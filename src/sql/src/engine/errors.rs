@@ -137,7 +137,7 @@ fn schema(error: &SchemaError) -> Error {
 /// A subquery reads an outer column that its place in the plan does not have.
 fn out_of_reach(message: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, message)
-        .with_hint("in a grouped query a subquery reads only the columns of GROUP BY; otherwise write it as a join. unnest of a column belongs in the select list")
+        .with_hint("in a grouped query a subquery reads only the columns of GROUP BY; otherwise write it as a join")
 }
 
 fn plan(message: &str) -> Error {

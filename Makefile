@@ -13,7 +13,7 @@ unexport CC CFLAGS LIBFLAG
 MAKEOVERRIDES :=
 RELEASE := $(CARGO_TARGET_DIR)/release
 BUILD := $(ROOT)/build
-FIRST_BUILD := $(HOME)/.cache/picodata/f16df73
+OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
 
@@ -35,7 +35,7 @@ LUA_FILES := $(notdir $(wildcard $(ROOT)/lua/picodata/*.lua))
 export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;;
 
-.PHONY: help deps deps-tests build first-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
+.PHONY: help deps deps-tests build first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
 	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders clean
 
 help: ## this list
@@ -61,14 +61,19 @@ build: deps ## build the module into build/
 	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
 	place $(RELEASE)/libpicodata_doors.so $(BUILD)/floor/picodata/peer.so
 
-first-build: ## build the first release whose data and instances later ones know, for tests of upgrades
-	mkdir -p $(FIRST_BUILD)/target/release && cd $(ROOT) && git archive f16df73 | tar x -C $(FIRST_BUILD)
-	@# With today's profile it takes over the dependencies, which are nearly the same.
-	sed -i '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!d}' $(FIRST_BUILD)/Cargo.toml
-	sed -n '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!p}' $(ROOT)/Cargo.toml >> $(FIRST_BUILD)/Cargo.toml
-	cp -a $(RELEASE)/deps $(RELEASE)/build $(RELEASE)/.fingerprint $(FIRST_BUILD)/target/release/ || true
-	CARGO_TARGET_DIR=$(FIRST_BUILD)/target $(MAKE) -C $(FIRST_BUILD) build
-	rm -r $(FIRST_BUILD)/target
+first-build: old-build-f16df73 ## build the first release, for the tests of upgrades
+
+previous-build: old-build-684f1fe ## build the previous release, for the tests of upgrades
+
+old-build-%: OLD = $(OLD_BUILDS)/$*
+old-build-%:
+	mkdir -p $(OLD)/target/release && cd $(ROOT) && git archive $* | tar x -C $(OLD)
+	@# With today's profile it reuses the compiled dependencies, which are nearly the same.
+	sed -i '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!d}' $(OLD)/Cargo.toml
+	sed -n '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!p}' $(ROOT)/Cargo.toml >> $(OLD)/Cargo.toml
+	cp -a $(RELEASE)/deps $(RELEASE)/build $(RELEASE)/.fingerprint $(OLD)/target/release/ || true
+	CARGO_TARGET_DIR=$(OLD)/target $(MAKE) -C $(OLD) build
+	rm -r $(OLD)/target
 
 install: install-module ## install what `make build` made below PREFIX (/usr/local)
 	install -d $(DESTDIR)$(MANDIR) $(DESTDIR)$(UNITDIR)

@@ -1,9 +1,10 @@
 """Upgrades: for a while, instances of an older build and of this one are one cluster.
 
-`make first-build` makes the first build whose data every later one opens. Without it, only processes of this build that
-behave as older ones take part.
+`make first-build` and `make previous-build` build older releases. Without them, the tests use only processes of this
+build that behave as older ones.
 """
 
+import dataclasses
 import pathlib
 import threading
 
@@ -14,22 +15,30 @@ import tarantool
 from harness import wait_until
 from workers import Worker
 
-FIRST_BUILD = pathlib.Path.home() / ".cache/picodata/f16df73"
+OLD_BUILDS = pathlib.Path.home() / ".cache/picodata"
+# The format that each release writes, and the target of `make` that builds it.
+RELEASES = {"f16df73": (1, "first-build"), "684f1fe": (6, "previous-build")}
 BEHAVES_AS_FIRST = {"PICODATA_FORMAT": "1", "PICODATA_PROTOCOL": "0"}
-IS_FIRST = {"LUA_PATH": f"{FIRST_BUILD}/lua/?.lua;;", "LUA_CPATH": f"{FIRST_BUILD}/build/?.so;;"}
 FORMAT = 7
 UNKNOWN = 20202
 NOT_READY = 20005
 
 
-@pytest.fixture(params=["simulated", "f16df73"])
+@dataclasses.dataclass
+class OldBuild:
+    name: str
+    format: int
+    env: dict
+
+
+@pytest.fixture(params=["simulated", *RELEASES])
 def old(request):
-    """The environment of a process of an older build."""
     if request.param == "simulated":
-        return BEHAVES_AS_FIRST
-    if not (FIRST_BUILD / "build/picodata/core.so").exists():
-        pytest.skip("there is no build of f16df73: `make first-build` makes it, in some minutes")
-    return IS_FIRST
+        return OldBuild(request.param, 1, BEHAVES_AS_FIRST)
+    folder, (format, target) = OLD_BUILDS / request.param, RELEASES[request.param]
+    if not (folder / "build/picodata/core.so").exists():
+        pytest.skip(f"there is no build of {request.param}: `make {target}` makes it, in some minutes")
+    return OldBuild(request.param, format, {"LUA_PATH": f"{folder}/lua/?.lua;;", "LUA_CPATH": f"{folder}/build/?.so;;"})
 
 
 class Client:
@@ -73,9 +82,9 @@ def builds(instance):
 
 
 def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
-    cluster = workshop.pairs(env=old)
+    cluster = workshop.pairs(env=old.env)
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
-    clients = [Client(cluster[0], is_strict=old is not IS_FIRST) for _ in range(3)]
+    clients = [Client(cluster[0], is_strict=old.name != "f16df73") for _ in range(3)]
     writer = Worker(lambda n: clients[0].sql("INSERT INTO t VALUES (?, ?)", n, n))
     teller = Worker(lambda n: clients[1].insert_once("g", n))
     reader = Worker(lambda _: clients[2].sql("SELECT count(*), sum(t.v) FROM t JOIN g USING (id)"))
@@ -83,9 +92,9 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
     for worker in workers:
         worker.start()
     for instance in cluster:
-        assert cluster.running()[-1].status().get("format", 1) == 1
+        assert cluster.running()[-1].status().get("format", 1) == old.format
         restart_with(cluster, instance, {}, clients)
-        assert instance.status()["format"] == 1 or instance is cluster[3]
+        assert instance.status()["format"] == old.format or instance is cluster[3]
     for worker in workers:
         worker.finish()
     for instance in cluster:
@@ -99,30 +108,30 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
 
 def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
     """It says so in a sentence, and changes nothing."""
-    cluster = workshop.cluster(2, replication_factor=2, env=old).start()
+    cluster = workshop.cluster(2, replication_factor=2, env=old.env).start()
     cluster.wait_in_sync()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     first.sql("INSERT INTO t VALUES (1)")
     restart_with(cluster, second, {}, [])
-    assert first.status().get("format", 1) == 1
-    assert builds(second) == {"i1": 1 if old is BEHAVES_AS_FIRST else None, "i2": FORMAT}
+    assert first.status().get("format", 1) == old.format
+    assert builds(second) == {"i1": None if old.name == "f16df73" else old.format, "i2": FORMAT}
     # Down to here the way back is open.
-    restart_with(cluster, second, old, [])
+    restart_with(cluster, second, old.env, [])
     restart_with(cluster, second, {}, [])
     restart_with(cluster, first, {}, [])
     wait_until(lambda: all(i.status()["format"] == FORMAT for i in cluster), "the new format")
 
     second.stop()
     files = {path: path.read_bytes() for path in (second.folder / "data").iterdir() if path.is_file()}
-    second.env = old
+    second.env = old.env
     assert second.start().exit_code() == 1
     assert f"the data in data_dir has format {FORMAT}" in second.log() or f"its version is {FORMAT}" in second.log()
     assert files == {path: path.read_bytes() for path in (second.folder / "data").iterdir() if path.is_file()}
 
-    newcomer = cluster.add(env=old).start()
+    newcomer = cluster.add(env=old.env).start()
     assert newcomer.exit_code() == 1
-    assert f'the build of instance "i3" reads format 1, and this cluster writes {FORMAT}' in newcomer.log()
+    assert f'the build of instance "i3" reads format {old.format}, and this cluster writes {FORMAT}' in newcomer.log()
     second.env = {}
     second.start()
     cluster.wait_on(second, lambda i: i.sql("SELECT id FROM t") == [[1]], "the rows")
@@ -203,7 +212,7 @@ def test_roles_and_tasks_wait_until_all_instances_know_them(workshop):
 
 
 def test_weights_are_kept_and_tiers_wait_until_all_instances_know_them(workshop, old):
-    cluster = workshop.cluster(3, env=old).start()
+    cluster = workshop.cluster(3, env=old.env).start()
     db = cluster[0]
     db.call("set_weight", "default_2", 2)
     db.call("set_weight", "default_3", 0)
@@ -215,7 +224,8 @@ def test_weights_are_kept_and_tiers_wait_until_all_instances_know_them(workshop,
     db.sql("CREATE TABLE t (id INT PRIMARY KEY, body TEXT)")
     db.call("crud.insert_many", "t", [[n, "x" * 200] for n in range(30_000)], {"noreturn": True})
     restart_with(cluster, db, {}, [])
-    programs.refusal("NOT_READY", db.sql, "CREATE TIER eu")
+    if old.format < 6:
+        programs.refusal("NOT_READY", db.sql, "CREATE TIER eu")
     for instance in cluster[1:]:
         restart_with(cluster, instance, {}, [])
     wait_until(lambda: db.call("plan")["moves"] == [] == db.status()["work"], "the new format, and rest")

@@ -69,6 +69,16 @@ def test_writes_that_commit_do_not_make_it_be_built_again(only):
     assert only.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
 
 
+def test_constant_updates_of_a_global_table_do_not_prevent_an_index(workshop):
+    """Each update of a global table is first tried locally and rolled back."""
+    only = workshop.cluster(1).start()[0]
+    only.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
+    only.sql("INSERT INTO t SELECT n, n FROM generate_series(1, 10000) g (n)")
+    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', row.id, {{'+', 'v', 1}})")
+    assert "was rolled back" not in only.log()
+    assert only.eval("return box.space.t.index.by_v:len()") == [10000]
+
+
 def test_a_write_that_the_log_refuses_leaves_nothing_in_it(workshop):
     cluster = workshop.cluster(1)
     cluster[0].prefix = ["env", "--ignore-signal=XFSZ"]

@@ -14,6 +14,11 @@ pub fn can_ask_for_own_rows() -> bool {
     running().is_some_and(|release| release < KEEPS_NO_LOOKOUT)
 }
 
+/// Whether a rollback also takes a write out of a memtx index that is being built.
+pub fn rolls_back_in_index_builds() -> bool {
+    running().is_some_and(|release| release >= (2, 10))
+}
+
 /// Whether Lua has a type for binary data.
 pub fn has_varbinary_in_lua() -> bool {
     running().is_none_or(|(major, _)| major >= 3)

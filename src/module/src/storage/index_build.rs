@@ -10,11 +10,13 @@
 //! and when the log can not be written. So a trigger (`index_build.lua`) keeps the written tuples alive and finds every
 //! rollback. The index is then dropped, before the catalog lets any query use it, and built again. Writes to the table
 //! wait during the last attempt, so that a client whose transactions always fail can not prevent an index.
+//!
+//! From 2.10 on, Tarantool rolls back in the new index too, and none of this is needed.
 
 use super::spaces;
 use super::undo;
 use crate::host::script::{Arg, Script};
-use crate::host::{Space, Transaction, process, space};
+use crate::host::{Space, Transaction, process, space, version};
 use crate::local::notes;
 use model::{Code, Error, Result, Table, TableId};
 use std::cell::Cell;
@@ -33,6 +35,12 @@ thread_local! {
 ///
 /// Errors: `DuplicateKey`; `NotReady` when every attempt met a rollback; what Tarantool says.
 pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
+    if version::rolls_back_in_index_builds() {
+        let transaction = Transaction::begin()?;
+        spaces::put_index(row)?;
+        check_complete(table.id, index, row)?;
+        return transaction.commit();
+    }
     let name = spaces::name_of(row)?;
     for attempt in 1..=ATTEMPTS_MAX {
         let watch = Watch::new(table.id)?;
@@ -58,6 +66,16 @@ pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     let message =
         format!("index \"{name}\" could not be built: writes to table \"{}\" keep being rolled back", table.name);
     Err(Error::new(Code::NotReady, message).with_hint("stop the code that writes to its space with box.space"))
+}
+
+/// Tarantool leaves a duplicate that is written during the build out of a unique index, and forgets the error with the
+/// next write.
+fn check_complete(table: TableId, index: u32, row: &[u8]) -> Result<()> {
+    if Space(table).len(index)? == Space(table).len(0)? {
+        return Ok(());
+    }
+    let message = format!("rows with equal keys were written while index \"{}\" was built", spaces::name_of(row)?);
+    Err(Error::new(Code::DuplicateKey, message))
 }
 
 /// Errors: `NotReady`, on which routers retry, while writes to this table wait for an index.
@@ -108,13 +126,7 @@ impl Watch {
         let replaced = spaces::put_index(row);
         self.call(c"finish")?;
         replaced?;
-        // Tarantool 2.6 leaves a duplicate that is written during the build out of a unique index, and forgets the error
-        // with the next write.
-        if Space(self.0).len(index)? != Space(self.0).len(0)? {
-            let message =
-                format!("rows with equal keys were written while index \"{}\" was built", spaces::name_of(row)?);
-            return Err(Error::new(Code::DuplicateKey, message));
-        }
+        check_complete(self.0, index, row)?;
         transaction.commit()
     }
 

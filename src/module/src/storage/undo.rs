@@ -5,7 +5,7 @@
 //! second build: see `index_build`.
 
 use super::spaces;
-use crate::host::{Space, Tuple, guard, lua};
+use crate::host::{Space, Tuple, guard, lua, version};
 use model::{Result, TableId};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -22,6 +22,9 @@ thread_local! {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
+    if version::rolls_back_in_index_builds() {
+        return 0;
+    }
     // SAFETY: the state is the one that Tarantool passed in.
     let [space, index] = [1, 2].map(|at| unsafe { lua::uint_arg(l, at) }.and_then(|id| u32::try_from(id).ok()));
     let _ = guard::contain(|| {

@@ -2,7 +2,7 @@
 
 import os
 
-from harness import wait_until
+from harness import TARANTOOL, wait_until
 
 MIB = 1 << 20
 TURNS = """for _, one in pairs(require('fiber').info()) do
@@ -86,6 +86,7 @@ def test_a_replica_that_was_away_for_longer_than_the_log_takes_a_copy(workshop):
     away.start()
     cluster.wait_whole()
     cluster.wait_in_sync()
-    assert "can not follow its master" in away.log()
+    # From 3.3 on, Tarantool keeps the log on every member until all members have read it.
+    assert ("can not follow its master" in away.log()) == (TARANTOOL < (3, 3))
     rows = "return box.space.t:select()"
     assert away.eval(rows) == heir.eval(rows)

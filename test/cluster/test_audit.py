@@ -193,7 +193,7 @@ def test_a_forwarded_function_of_a_role_is_noted_for_its_caller(workshop):
 
     programs.Client(first, "caller", "long enough").call("role.call", "maker.make", ["everywhere"], {"on": "all"})
     here, there = (asked(instance, f"everywhere_{instance.name}") for instance in (first, second))
-    assert (here["user"], there["user"], there["address"]) == ("caller", "caller", here["address"])
+    assert (here["user"], there["user"], "address" in here, "address" in there) == ("caller", "caller", True, False)
     programs.Client(unaudited, "caller", "long enough").call("role.call", "maker.make", ["named"], {"on": second.name})
     line = asked(second, f"named_{second.name}")
     assert (line["user"], line.get("address")) == ("caller", None)

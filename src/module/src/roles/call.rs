@@ -45,39 +45,36 @@ enum Site {
     },
 }
 
-/// The arguments of `serve_peer`: name, arguments, site, milliseconds, the caller, and its client for the audit.
+/// The arguments of `serve_peer`: name, arguments, site, milliseconds, and the caller.
 #[derive(Deserialize)]
-struct Request<'a>(
-    &'a str,
-    &'a Bytes,
-    Site,
-    u64,
-    #[serde(default)] Option<RoleId>,
-    #[serde(default, borrow)] Option<&'a Bytes>,
-);
+struct Request<'a>(&'a str, &'a Bytes, Site, u64, #[serde(default)] Option<RoleId>);
 
 fn request(name: &str, args: &[u8], site: Site, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let (args, timeout_ms) = (Bytes::new(args), (deadline.left_s() * 1e3) as u64);
-    let client = audit::client();
-    let client = client.as_ref().map(|client| Bytes::new(client.as_bytes()));
     // Older builds refuse a fifth argument.
     match node::get()?.state().format >= FORMAT_7 {
-        true => encode(&(name, args, site, timeout_ms, caller, client)),
+        true => encode(&(name, args, site, timeout_ms, caller)),
         false => encode(&(name, args, site, timeout_ms)),
     }
 }
 
-/// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller, client])`
+/// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller])`
 pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
-    call.reply(&answer(&call.copy())?)
+    let bytes = call.copy();
+    let request: Request<'_> = decode(&bytes)?;
+    // The audit names the caller, and not the service user of the instance that forwarded the call.
+    let client = request.4.and_then(client_of);
+    call.reply(&audit::for_client(client, || run(request))?)
 }
 
 fn answer(request: &[u8]) -> Result<Vec<u8>> {
-    let Request(name, args, site, timeout_ms, caller, client) = decode(request)?;
+    run(decode(request)?)
+}
+
+fn run(Request(name, args, site, timeout_ms, caller): Request<'_>) -> Result<Vec<u8>> {
     let deadline = Deadline::after_ms(timeout_ms);
     let loaded = await_function(name, site == Site::Holder)?;
-    let client = client.map(|client| Client::from_bytes(client)).or_else(|| client_of(caller?));
-    let run = || audit::for_client(client.clone(), || loaded.call(name, args, caller, deadline));
+    let run = || loaded.call(name, args, caller, deadline);
     match site {
         Site::Master { bucket, is_write: false, switched } => {
             storage::get()?.run_function((bucket, switched), false, run)
@@ -89,7 +86,7 @@ fn answer(request: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// An instance without an audit sends no client. The caller is then named in place of that instance's service user.
+/// None while there is no audit.
 fn client_of(caller: RoleId) -> Option<Client> {
     audit::client()?;
     node::get().ok()?.state().access.roles.get(&caller).map(|user| Client::of_user(&user.name))

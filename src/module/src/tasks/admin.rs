@@ -95,8 +95,9 @@ fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
     // A schedule whose table or zone is missing has no master that could be asked.
     let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
     match router.ask(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
-        Err(error) if error.code != Code::NoSuchTask => Err(error.about(format!("schedule \"{name}\" stays paused"))),
-        _ => Ok(()),
+        // The schedule has no cursor yet, or its master has an older build that can not decode this request.
+        Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
+        answer => answer.map(drop).map_err(|error| error.about(format!("schedule \"{name}\" stays paused"))),
     }
 }
 

@@ -32,7 +32,7 @@ use datafusion::functions::string::uuid;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, Distinct, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
+    Aggregate, BinaryExpr, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, Subquery, cast,
 };
 use generics::{Plan, Tree};
@@ -244,18 +244,7 @@ impl Binder {
     fn with_columns(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
         let shown = columns(&node);
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
-        // The keys of DISTINCT ON stand in its ORDER BY too, and have to stay equal.
-        let mut keys: Vec<(Expr, Expr)> = Vec::new();
-        if let LogicalPlan::Distinct(Distinct::On(on)) = &node {
-            for key in &on.on_expr {
-                let key = key.clone().unalias();
-                keys.push((key.clone(), self.expression(key, &mut inputs)?));
-            }
-        }
-        let node = map_named(node, &mut |expr| match keys.iter().find(|(key, _)| *key == expr.clone().unalias()) {
-            Some((_, bound)) => Ok(bound.clone()),
-            None => self.expression(expr, &mut inputs),
-        })?;
+        let node = map_named(node, &mut |expr| self.expression(expr, &mut inputs))?;
         above(node, inputs, shown)
     }
 

@@ -409,7 +409,7 @@ def test_nothing_calls_itself_or_has_no_name(bank):
         assert "would call itself" in error(admin, f"CREATE OR REPLACE {text}")[1]
     for text in ["PROCEDURE \"\"() LANGUAGE sql AS 'SELECT 1'", 'VIEW "" AS SELECT 1 AS a', 'SEQUENCE ""']:
         assert error(admin, f"CREATE {text}")[0] == 20106
-    assert "SELECT calls it" in error(admin, "CALL three(1)")[1]
+    assert "call it with SELECT" in error(admin, "CALL three(1)")[1]
 
 
 def test_calls_go_on_while_definitions_change(bank):

@@ -86,11 +86,11 @@ REFUSED = [
     ("BEGIN; UPDATE place2 SET n = 1; COMMIT", 20004, "statement 1"),
     ("BEGIN; INSERT INTO place2 VALUES (1, 1); SELECT count(*) FROM place2; COMMIT", 20004, "statement 2"),
     ("BEGIN; DROP TABLE place2; SELECT 1; COMMIT", 20004, "takes SELECT"),
-    ("BEGIN; COMMIT; SELECT 1", 20100, "behind COMMIT"),
+    ("BEGIN; COMMIT; SELECT 1", 20100, "follows COMMIT"),
     ("BEGIN; ROLLBACK", 20100, "rolls itself back"),
     ("BEGIN; SELEC 1; COMMIT", 20100, "SELEC"),
     ("BEGIN; DELETE FROM place2 WHERE id = ?; COMMIT", 20002, "parameters"),
-    ("SELECT 1; SELECT 2", 20100, "one statement a call"),
+    ("SELECT 1; SELECT 2", 20100, "one statement per call"),
 ]
 
 

@@ -241,7 +241,7 @@ BAD = [
     ("ALTER TABLE k ADD RULE x WHERE id > 30 AND id < 20 IN TIER eu", "INVALID_STATEMENT", "no row meets"),
     ("ALTER TABLE k ADD RULE x WHERE id IN (11, NULL) IN TIER eu", "INVALID_STATEMENT", "no key"),
     ("ALTER TABLE k ADD RULE x WHERE id = 10.5 IN TIER eu", "INVALID_STATEMENT", "10.5"),
-    ("ALTER TABLE k ADD RULE x WHERE id = v IN TIER eu", "INVALID_STATEMENT", "no literal"),
+    ("ALTER TABLE k ADD RULE x WHERE id = v IN TIER eu", "INVALID_STATEMENT", "not a literal"),
     ("ALTER TABLE k ADD RULE x WHERE id <> 1 IN TIER eu", "SYNTAX", "BETWEEN"),
     ("ALTER TABLE k ADD RULE low WHERE id = 50 IN TIER eu", "ALREADY_EXISTS", '"low"'),
     ("ALTER TABLE k DROP RULE lov", "INVALID_STATEMENT", 'did you mean "low"'),

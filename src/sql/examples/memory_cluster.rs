@@ -1,8 +1,8 @@
-//! A cluster in memory that answers statements over pipes, for the differential tester (`test/differential`).
+//! An in-memory cluster that executes statements over pipes, for the differential tester (`test/differential`).
 //!
-//! Arguments: the number of replicasets, and `engine` to leave the point path out. In: a length of four bytes (most
-//! significant first) and that many bytes of SQL, one statement after the other. Out: a length, and MessagePack `[true,
-//! {metadata, rows} | {row_count}]` or `[false, code, message]`. Statements go from node to node.
+//! Arguments: the number of replicasets, and optionally `engine` to disable the point path. Each request is a
+//! big-endian four-byte length and that many bytes of SQL. Each response is a length and the MessagePack `[true,
+//! {metadata, rows} | {row_count}]` or `[false, code, message]`. Statements run on each node in turn.
 
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_str};

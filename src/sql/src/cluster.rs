@@ -1,4 +1,4 @@
-//! The edge of the `sql` crate: what it asks of the cluster around it.
+//! The interfaces through which the `sql` crate reaches the cluster.
 //!
 //! `module` implements these traits over box, the bucket map and the connections; tests implement them in memory, so
 //! that the same statements run on both.
@@ -17,15 +17,15 @@ use std::time::Instant;
 
 pub use sharding::{BucketRange, OwnedRange};
 
-/// The schema name under which queries of our own making see a table with its hidden columns.
+/// The schema name under which internal queries see a table with its hidden columns.
 pub const WHOLE_TABLE: &str = "pico$whole";
 
-/// The schema that standard SQL describes tables in.
+/// The standard SQL schema that describes tables.
 pub const INFORMATION_SCHEMA: &str = "information_schema";
 
-/// Names and types.
+/// The names and types of a system table's columns.
 pub type SystemColumns = &'static [(&'static str, ColumnType)];
-/// Rows of a system table, for which other instances may have to be asked.
+/// The rows of a system table. A future, because they may have to be requested from other instances.
 pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
 
 /// Computes the rights that a statement needs, with its names resolved in the given schema.
@@ -35,7 +35,7 @@ pub type NeedsIn<'a> = &'a dyn Fn(&dyn Schema) -> Result<Vec<Need>>;
 pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The catalog version; plans are cached under it.
     fn version(&self) -> u64;
-    /// The version of all definitions: of tables, views and routines.
+    /// The version of the table, view and routine definitions.
     fn definitions(&self) -> u64 {
         self.version()
     }
@@ -45,47 +45,47 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn view(&self, _name: &str) -> Option<Arc<View>> {
         None
     }
-    /// The columns of a table that the system fills, in `public` or `information_schema`.
+    /// The columns of a system table in `public` or `information_schema`.
     fn system_columns(&self, _schema: &str, _name: &str) -> Option<SystemColumns> {
         None
     }
-    /// Its rows, as who asks may see them.
+    /// The rows of a system table that are visible to the caller.
     fn system_rows(&self, _schema: &str, _name: &str) -> SystemRows {
         Box::pin(ready(Ok(Vec::new())))
     }
-    /// Whether all instances know batches of changes.
+    /// Whether all instances support batches of schema changes.
     fn takes_batches(&self) -> bool {
         true
     }
-    /// The schema as it would be if who asks made this change.
+    /// Returns the schema as it would be if the caller made this change.
     ///
-    /// Errors: what the change would be refused with.
+    /// Errors: those that would reject the change.
     fn after(&self, _change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         Err(for_queries_only())
     }
-    /// Errors: `AccessDenied` when who asks lacks a right in this schema.
+    /// Errors: `AccessDenied` when the caller lacks one of the privileges in this schema.
     fn judge(&self, needs: &[Need]) -> Result<()>;
     /// Errors: `AccessDenied` when the object exists and the user does not own it.
     fn require_ownership(&self, of: &Target) -> Result<()>;
-    /// Tries a change of rights as the user, without making it.
+    /// Checks a privilege change as the user, without applying it.
     ///
-    /// Errors: what the change would be refused with.
+    /// Errors: those that would reject the change.
     fn check_access_change(&self, change: &AccessChange) -> Result<()>;
-    /// Whether there are views at all.
+    /// Whether any view exists.
     fn has_views(&self) -> bool {
         false
     }
-    /// A sequence that CREATE SEQUENCE made.
+    /// Looks up a sequence created by CREATE SEQUENCE.
     fn sequence(&self, _name: &str) -> Option<Sequence> {
         None
     }
-    /// The names of such sequences, for hints.
+    /// The names of the sequences created by CREATE SEQUENCE, for hints.
     fn sequence_names(&self) -> Vec<String> {
         Vec::new()
     }
     /// The names of all operable tables, for hints.
     fn table_names(&self) -> Vec<String>;
-    /// How many buckets the tier has; None when there is no such tier.
+    /// The number of buckets in the tier; None when there is no such tier.
     fn bucket_count(&self, tier: &TierName) -> Option<u32>;
     /// The owners of all buckets of the tier, in order of buckets, without gaps.
     fn placement(&self, tier: &TierName) -> Vec<OwnedRange>;
@@ -101,7 +101,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn routine(&self, _name: &str) -> Option<Arc<Routine>> {
         None
     }
-    /// Whether `routine` knows any.
+    /// Whether any procedure or function exists.
     fn has_routines(&self) -> bool {
         false
     }
@@ -111,16 +111,16 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     }
     /// The name of the role that owns a routine.
     fn owner_of_routine(&self, name: &str) -> String;
-    /// What a role owns.
+    /// The objects that a role owns.
     fn owned_by(&self, role: &str) -> Vec<Target>;
-    /// Characters that a password has to have.
+    /// The minimum length of a password, in characters.
     fn password_length_min(&self) -> usize;
-    /// About how many rows the table has in the whole cluster.
+    /// The estimated number of rows in the table across the cluster.
     fn row_count(&self, table: TableId) -> Option<u64>;
 }
 
-/// A part of an index: bounds on a prefix of its columns (without the bucket id), None where open; and the only bucket that
-/// has rows of it, when its bounds say so.
+/// A range of an index: bounds on a prefix of its columns (without the bucket id), None where open. `bucket` is set
+/// when the bounds confine the range to one bucket.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KeyRange {
     pub lower: Option<Bound>,
@@ -137,15 +137,15 @@ pub struct ScanRequest {
     /// Restricts a sharded table to these buckets. The storage refuses with `WrongBucket` when it does not own one of
     /// them for reading, and keeps their rows until the scan is closed.
     pub buckets: Vec<BucketRange>,
-    /// The ranges of the index. Of several, each lies behind those before it, and of a sharded table's primary index
-    /// each has its bucket.
+    /// The index ranges to read, in index order and without overlaps. If there are several in the primary index of a
+    /// sharded table, each has its bucket set.
     pub ranges: Vec<KeyRange>,
     pub descending: bool,
-    /// About how many rows to read at most.
+    /// An approximate limit on the number of rows to read.
     pub rows_max: Option<usize>,
     /// Whether only the number of rows is wanted: the storage may count them instead of copying them.
     pub count_only: bool,
-    /// Positions of the table's columns that are wanted of each tuple: what else is in it is not looked at.
+    /// Positions of the columns that the scan needs. Other fields of a tuple are ignored.
     pub columns: Vec<usize>,
 }
 
@@ -160,22 +160,22 @@ pub struct Bound {
 pub struct TupleBatch {
     pub bytes: Vec<u8>,
     pub ends: Vec<u32>,
-    /// Rows beside these that were counted only.
+    /// The number of additional rows that were counted but not copied.
     pub counted: usize,
     pub columnar: Option<Columnar>,
 }
 
-/// What a storage keeps of the rows of a slice.
+/// The storage's column cache entry for the rows of a batch.
 #[derive(Clone, Debug)]
 pub enum Columnar {
-    /// Columns that stand for the tuples, which were not read: all that are wanted.
+    /// All needed columns are cached, so the tuples were not read.
     Whole(Arc<Columns>),
     /// Columns of these tuples, to be filled by the scan that decodes them.
     ToFill(Arc<Columns>),
 }
 
 impl TupleBatch {
-    /// How many rows it has beside those that were counted only.
+    /// The number of rows, excluding those that were only counted.
     pub fn rows(&self) -> usize {
         match &self.columnar {
             Some(Columnar::Whole(columns)) => columns.rows,
@@ -184,7 +184,7 @@ impl TupleBatch {
     }
 }
 
-/// Identifies a query among all that run in the cluster: the instance that was asked, and the query's number there.
+/// Identifies a query in the cluster: the instance that received it, and its number on that instance.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QueryKey {
     pub router: InstanceName,
@@ -198,13 +198,13 @@ pub struct Moment {
     pub number: u64,
     /// Every table that the snapshot's scans read.
     pub tables: Vec<TableId>,
-    /// How many scans are opened in the snapshot: a single one that is read at once needs nothing remembered.
+    /// The number of scans in the snapshot. A single scan that is read in one step needs no old row versions.
     pub scans: usize,
     on_end: Box<dyn Fn(u64) + Send + Sync>,
 }
 
 impl Moment {
-    /// `on_end` is told the number when the snapshot ends.
+    /// `on_end` is called with the snapshot's number when the snapshot ends.
     pub fn new(number: u64, tables: Vec<TableId>, scans: usize, on_end: impl Fn(u64) + Send + Sync + 'static) -> Self {
         Self { number, tables, scans, on_end: Box::new(on_end) }
     }
@@ -225,14 +225,14 @@ impl std::fmt::Debug for Moment {
 /// A running scan. Dropping it closes the scan on the storage.
 #[async_trait]
 pub trait Scan: Send {
-    /// The next slice of some thousand tuples; None at the end.
+    /// Returns the next batch of a few thousand tuples; None at the end.
     async fn next(&mut self) -> Result<Option<TupleBatch>>;
 }
 
-/// The size of a frame at most: with some small ones it is a message between instances.
+/// The maximum size of a frame. One such frame and a few small ones fit in a message between instances.
 pub const FRAME_BYTES_MAX: usize = 254 << 20;
 
-/// The answers of a remote fragment: opaque frames of the `sql` crate. Dropping it cancels the fragment.
+/// The output of a remote fragment, as frames that only the `sql` crate decodes. Dropping it cancels the fragment.
 #[async_trait]
 pub trait Frames: Send {
     async fn next(&mut self) -> Result<Option<Vec<u8>>>;
@@ -245,7 +245,8 @@ pub enum RowChange {
     Insert {
         row: Vec<Value>,
     },
-    /// Inserts a row; `Conflict` when a row with the key is there: the statement has looked, and has to look again.
+    /// Inserts a row whose key the statement found absent; `Conflict` when it exists now, so that the statement
+    /// retries.
     InsertAbsent {
         row: Vec<Value>,
     },
@@ -269,10 +270,10 @@ pub enum RowChange {
     },
 }
 
-/// Gives a row a key on another bucket, with a function that writes one change. The new row comes first, so that none
-/// is ever missing, and goes again when the old one can not be deleted.
+/// Changes a row's key to one in another bucket, using `write` for each single change. The new row is inserted first,
+/// so that the row is never missing, and is deleted again if the old row cannot be deleted.
 ///
-/// Errors: those of `write` when nothing was done; `Unknown` when the row may be there under both keys.
+/// Errors: those of `write` when nothing was changed; `Unknown` when the row may exist under both keys.
 pub fn move_row(
     table: &Table,
     old: RowChange,
@@ -292,24 +293,24 @@ pub fn move_row(
     match if may_be_gone { None } else { write(undo).ok() } {
         Some(_) => Err(error),
         None => {
-            let message = format!("a row may be there under its old and its new key: {}", error.message);
-            Err(Error::new(Code::Unknown, message).with_hint("look for it under both, and delete one"))
+            let message = format!("a row may exist under both its old and its new key: {}", error.message);
+            Err(Error::new(Code::Unknown, message).with_hint("look up both keys and delete one of the rows"))
         }
     }
 }
 
-/// The error of a sequence that has no numbers left.
+/// The error for an exhausted sequence.
 pub fn sequence_is_used_up(sequence: &Sequence) -> Error {
     let end = if sequence.increment > 0 { sequence.max } else { sequence.min };
-    Error::new(Code::ValueOutOfRange, format!("the sequence has come to its end, {end}"))
+    Error::new(Code::ValueOutOfRange, format!("the sequence has reached its limit, {end}"))
 }
 
-/// The error of a cluster that serves queries alone, as some tests make them.
+/// The error of a test cluster that supports only queries.
 fn for_queries_only() -> Error {
-    Error::new(Code::Unsupported, "this cluster answers queries only")
+    Error::new(Code::Unsupported, "this cluster supports only queries")
 }
 
-/// An operation on one key, as `crud::wire` has it.
+/// An operation on one key, encoded by `crud::wire`.
 #[derive(Clone, Debug)]
 pub struct Operation {
     pub table: Arc<Table>,
@@ -318,29 +319,30 @@ pub struct Operation {
     pub bytes: Vec<u8>,
 }
 
-/// The cluster as one user reaches it. The methods about rights have no defaults: each implementation decides itself.
+/// The cluster, accessed as one user. The authorization methods have no defaults, so no implementation can omit them.
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
     fn schema(&self) -> Arc<dyn Schema>;
 
-    /// Whether all changes of a statement have to come in one `write`: a second one would be taken for a repetition.
+    /// Whether all changes of a statement must be sent in one `write`, because a second would be treated as a retry.
     fn takes_one_write(&self) -> bool {
         false
     }
 
-    /// The name of the user who asks.
+    /// The name of the calling user.
     fn user(&self) -> String;
 
     /// Whether the user may do everything.
     fn is_admin(&self) -> bool;
 
-    /// Authorizes a statement. Its names are resolved, its rights are checked and it runs in one version of the schema,
-    /// which `schema` returns until the next statement is admitted. It may use only the tables that its needs resolve to.
+    /// Authorizes a statement. Name resolution, privilege checks and execution all use one version of the schema, which
+    /// `schema` returns until the next statement is admitted. The statement may use only the tables that `needs`
+    /// resolves to.
     ///
-    /// Errors: `AccessDenied`, and `NoSuchTable` for what it names and is not there.
+    /// Errors: `AccessDenied`; `NoSuchTable` when a named table does not exist.
     fn admit(&self, needs: NeedsIn<'_>) -> Result<()>;
 
-    /// Authorizes more for the running statement.
+    /// Checks additional privileges for the running statement.
     ///
     /// Errors: as `admit`.
     fn judge(&self, needs: &[Need]) -> Result<()>;
@@ -350,56 +352,56 @@ pub trait Cluster: Send + Sync + 'static {
     /// Errors: `AccessDenied`.
     fn check_scans(&self, tables: &[TableId]) -> Result<()>;
 
-    /// The same cluster, asked by a role; None when that makes no difference.
+    /// Returns the same cluster with `role` as the caller; None when that makes no difference.
     ///
-    /// Errors: `AccessDenied` when there is no such role any more.
+    /// Errors: `AccessDenied` when the role no longer exists.
     fn asked_by(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>>;
 
-    /// Runs a procedure's script where its rows are, as one transaction there. Returns its answer. The number is that
-    /// of the definitions it was compiled for.
+    /// Runs a procedure's script as one transaction on the replicaset that owns its rows, and returns the result. The
+    /// number in `of` is the definitions version that the script was compiled for.
     ///
-    /// Errors: those of `Script::run`; `SchemaChanged` when there are others by now; `InvalidStatement` when its rows
-    /// are on several replicasets.
+    /// Errors: those of `Script::run`; `SchemaChanged` when the definitions have changed since; `InvalidStatement` when
+    /// its rows are on several replicasets.
     async fn run_script(&self, _of: (&Arc<Routine>, u64), _given: Given, _deadline: Instant) -> Result<Vec<u8>> {
         Err(for_queries_only())
     }
 
-    /// Runs a procedure in Lua where it belongs. Returns MessagePack with an array of rows, each an array of values. The
-    /// number is that of the definitions that it was called by.
+    /// Runs a Lua procedure on the instance that its definition selects. Returns a MessagePack array of rows, each an
+    /// array of values. The number in `of` is the definitions version that the call was resolved in.
     ///
-    /// Errors: what the body raises; `LimitExceeded` when it keeps others waiting; `SchemaChanged` when there are other
-    /// definitions by now.
+    /// Errors: those that the body raises; `LimitExceeded` when it runs too long without yielding; `SchemaChanged` when
+    /// the definitions have changed since.
     async fn run_lua(&self, _of: (&Arc<Routine>, u64), _given: Vec<Value>, _deadline: Instant) -> Result<Vec<u8>> {
         Err(for_queries_only())
     }
 
-    /// Errors: `Syntax` when a body in Lua does not compile.
+    /// Errors: `Syntax` when the Lua body does not compile.
     async fn check_lua(&self, _routine: &Arc<Routine>) -> Result<()> {
         Err(for_queries_only())
     }
 
-    /// Gives a row a key on another bucket, as the function `move_row` has it, to its end even when nobody waits for
-    /// it.
+    /// Changes a row's key to one in another bucket with the function `move_row`. Runs to completion even if the caller
+    /// stops waiting.
     async fn move_row(&self, _: &Arc<Table>, _old: RowChange, _new: RowChange, _deadline: Instant) -> Result<()> {
         Err(for_queries_only())
     }
 
-    /// Changes users, roles or rights, as who asks; returns when every instance goes by it.
+    /// Changes users, roles or privileges as the caller; returns when every instance has applied the change.
     async fn change_access(&self, _change: AccessChange, _deadline: Instant) -> Result<()> {
         Err(for_queries_only())
     }
 
-    /// Changes tiers or rules, as who asks. Returns warnings, or the plan of a dry run.
+    /// Changes tiers or rules as the caller. Returns warnings, or the plan of a dry run.
     async fn change_placement(&self, _statement: PlacementStatement, _deadline: Instant) -> Result<Vec<String>> {
         Err(for_queries_only())
     }
 
-    /// Whether this process is the replicaset's master just now, so that a fragment for it needs no connection.
+    /// Whether this process is currently the replicaset's master, so that a fragment for it needs no connection.
     fn is_master_of(&self, replicaset: &ReplicasetName) -> bool;
 
-    /// Begins a snapshot for `scans` scans of these tables. With a key, the snapshot that the query has in this process
-    /// already, or a new one that is kept for it until `end_query` or the deadline. A cluster that reads whole scans at
-    /// once has nothing to do.
+    /// Opens a snapshot for `scans` scans of these tables. With a query key, returns the snapshot that the query
+    /// already has in this process, or a new one that is kept until `end_query` or the deadline. The default suits a
+    /// cluster that reads whole scans in one step.
     fn moment(&self, tables: Vec<TableId>, scans: usize, _query: Option<(QueryKey, Instant)>) -> Arc<Moment> {
         Arc::new(Moment::new(0, tables, scans, |_| ()))
     }
@@ -418,8 +420,8 @@ pub trait Cluster: Send + Sync + 'static {
     /// Sends a fragment's bytes to the master of a replicaset, where `Engine::run_fragment` runs it.
     async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn Frames>>;
 
-    /// The rows with these primary keys, None where there is none, in the order of the keys. Keys are complete and
-    /// coerced.
+    /// Returns the rows with these primary keys, in the order of the keys, with None for a missing row. Keys must be
+    /// complete and coerced to the column types.
     async fn rows(
         &self,
         _table: &Arc<Table>,
@@ -429,28 +431,28 @@ pub trait Cluster: Send + Sync + 'static {
         Err(for_queries_only())
     }
 
-    /// Applies changes to one table: all that belong to one replicaset in one transaction there, replicasets side by
-    /// side. Returns how many rows changed. A failure on one replicaset is an error that says what was done where.
+    /// Applies changes to one table, in one transaction per replicaset, with replicasets running in parallel. Returns
+    /// the number of changed rows. If a replicaset fails, the error says which changes were applied where.
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
 
-    /// Runs operations one after the other in one transaction, each seeing what those before it did, all or none.
-    /// Returns an array with the answer of each.
+    /// Runs operations in order in one atomic transaction; each sees the effects of the earlier ones. Returns an array
+    /// of their results.
     ///
     /// Errors: `InvalidStatement` when their buckets are not all on one replicaset.
     async fn transaction(&self, _operations: Vec<Operation>, _deadline: Instant) -> Result<Vec<u8>> {
         Err(for_queries_only())
     }
 
-    /// The same with tasks, each as the MessagePack options of `picodata.task.submit`, which exist if it commits. Also
-    /// returns their ids.
+    /// Like `transaction`, but also submits tasks, which are created only if it commits, and returns their ids. Each
+    /// task is the MessagePack options of `picodata.task.submit`.
     async fn submit(&self, _: Vec<Operation>, _tasks: Vec<Vec<u8>>, _: Instant) -> Result<(Vec<u8>, Vec<String>)> {
         Err(for_queries_only())
     }
 
-    /// Carries out a schema change; returns when every online instance has it.
+    /// Applies a schema change; returns when every online instance has applied it.
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()>;
 
-    /// The next `count` numbers of a sequence: no other instance of the cluster gets them, now or ever.
+    /// Allocates the next `count` values of a sequence. No other instance ever gets the same values.
     async fn numbers(&self, _sequence: &Sequence, _count: usize, _deadline: Instant) -> Result<Vec<i64>> {
         Err(for_queries_only())
     }
@@ -460,12 +462,12 @@ pub trait Cluster: Send + Sync + 'static {
         Err(for_queries_only())
     }
 
-    /// Waits until this instance has applied everything that was committed before the call: asked before a statement
-    /// fails for a name that is not known here.
+    /// Waits until this instance has applied everything that was committed before the call. Called before a statement
+    /// fails because of a name that is unknown here.
     async fn catch_up(&self, deadline: Instant) -> Result<()>;
 
-    /// Waits for something to change that a statement met: the owner of a bucket, a master, a connection. Returns after
-    /// a pause that grows with `attempt` (from 1) in any case, because what it waits for may have come before.
+    /// Waits before a retry, until a bucket owner, a master or a connection changes. Always returns after a pause that
+    /// grows with `attempt` (from 1), because the change may have happened before the call.
     ///
     /// Errors: when nothing will change, as in a cluster that has lost its majority.
     async fn wait_for_change(&self, attempt: u32, deadline: Instant) -> Result<()>;

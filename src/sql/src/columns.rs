@@ -1,8 +1,8 @@
-//! Columns of stored rows in the engine's form, kept by the storage beside the rows so that the next query need not decode
-//! them again.
+//! The column cache: Arrow arrays that the storage keeps beside its rows, so that the next query need not decode the
+//! rows again.
 //!
-//! The storage decides for which rows they are and how long they are good; a scan fills in those that it decoded. All
-//! columns that are kept in a process share one budget: what does not fit is not kept, which costs time and nothing else.
+//! The storage decides which rows an entry covers and when it becomes invalid; a scan adds the columns that it decoded.
+//! All entries in a process share one memory budget. A column that does not fit is not cached, which only costs time.
 
 use datafusion::arrow::array::{Array, ArrayRef};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The bytes that kept columns may take.
+/// The memory limit of the column cache and its current usage, in bytes.
 #[derive(Debug, Default)]
 pub struct Budget {
     used: AtomicUsize,
@@ -26,7 +26,7 @@ impl Budget {
         self.max.load(Ordering::Relaxed)
     }
 
-    /// Less than what is used already takes nothing back: that is the storage's to do.
+    /// Sets the limit. A limit below the current usage evicts nothing: the storage has to do that.
     pub fn set_max(&self, bytes: usize) {
         self.max.store(bytes, Ordering::Relaxed);
     }
@@ -41,7 +41,7 @@ impl Budget {
     }
 }
 
-/// Columns of some rows, by their position in the table. Those that are there stay as long as this does.
+/// The cached columns of a batch of rows, by position in the table. A column stays cached until this is dropped.
 pub struct Columns {
     pub rows: usize,
     arrays: Mutex<BTreeMap<usize, ArrayRef>>,
@@ -58,13 +58,13 @@ impl Columns {
         columns.iter().all(|column| arrays.contains_key(column))
     }
 
-    /// These columns, in this order; None when one is not there.
+    /// Returns the columns in the given order; None when any of them is not cached.
     pub fn get(&self, columns: &[usize]) -> Option<Vec<ArrayRef>> {
         let arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
         columns.iter().map(|column| arrays.get(column).cloned()).collect()
     }
 
-    /// Keeps a column, if it is not there yet and the budget allows it.
+    /// Caches a column, unless it is cached already or exceeds the budget.
     pub fn put(&self, column: usize, array: &ArrayRef) {
         let mut arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
         if array.len() == self.rows && !arrays.contains_key(&column) && self.budget.take(array.get_array_memory_size())
@@ -93,7 +93,7 @@ mod tests {
     use datafusion::arrow::array::Int64Array;
 
     #[test]
-    fn what_fits_the_budget_is_kept_and_given_back() {
+    fn columns_are_cached_within_the_budget_and_released_on_drop() {
         let budget = Arc::new(Budget::default());
         let array: ArrayRef = Arc::new(Int64Array::from_iter_values(0..100));
         let bytes = array.get_array_memory_size();
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(columns.get(&[3, 1]).map(|arrays| arrays.len()), Some(2));
         assert!(columns.get(&[2]).is_none());
         columns.put(4, &array.slice(0, 50));
-        assert!(!columns.has(&[4]), "of other rows");
+        assert!(!columns.has(&[4]), "the row count differs");
         assert_eq!(budget.used(), bytes * 2);
         drop(columns);
         assert_eq!(budget.used(), 0);

@@ -1,7 +1,7 @@
-//! SQL: text -> statement -> plan -> distributed plan -> rows.
+//! SQL execution: SQL text -> statement -> plan -> distributed plan -> rows.
 //!
-//! `front` takes texts apart and asks the `engine` for rows through `front::bridge` alone; both know `syntax`, and neither knows
-//! where rows are: that is `cluster`.
+//! `front` parses statements and runs queries on the `engine`, only through `front::bridge`. Both use `syntax`, and
+//! both reach stored rows only through the traits in `cluster`.
 
 pub mod cluster;
 pub mod columns;

@@ -1,6 +1,6 @@
-//! Ends a piece of work that is not waited for any more.
+//! A cancellation flag for work whose result is no longer needed.
 //!
-//! A future is ended between two of its steps. A step that goes on for long (`engine::watch`) looks at this.
+//! A future can be cancelled only between polls, so a long poll checks this flag (`engine::watch`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     is_set: Arc<AtomicBool>,
-    /// The work that this is a part of.
+    /// The flag of the enclosing work.
     whole: Option<Arc<Stop>>,
 }
 
 impl Stop {
-    /// A `Stop` for a part of the work, which may be over before the whole is.
+    /// Returns a flag for a subtask. It is set when this flag is set, and can also be set on its own.
     pub fn of_part(&self) -> Self {
         Self { is_set: Arc::default(), whole: Some(Arc::new(self.clone())) }
     }
 
-    /// Ends the work, at all clones of this and its parts.
+    /// Cancels the work: sets all clones and children of this flag.
     pub fn set(&self) {
         self.is_set.store(true, Ordering::Relaxed);
     }

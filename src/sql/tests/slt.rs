@@ -15,7 +15,7 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-/// All files on one kind of cluster; every difference is reported.
+/// Runs all files on one kind of cluster and reports every difference.
 fn check(replicasets: usize, point_path: bool) {
     let runtime = runtime(2).expect("threads");
     let mut wrong = Vec::new();

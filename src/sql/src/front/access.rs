@@ -1,4 +1,5 @@
-//! Users, roles and rights: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER TO, REASSIGN and DROP OWNED.
+//! Parses statements about users, roles and privileges: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER
+//! TO, REASSIGN OWNED and DROP OWNED.
 
 use crate::front::asker::ASKER;
 use crate::front::ddl_routine::ROUTINES;
@@ -11,10 +12,10 @@ use model::{AccessChange, Audited, Code, Error, Result, Rights, Target, Verifier
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 
-/// The kinds of things that are the same: a role, with or without LOGIN.
+/// Synonyms: each of them means a role, with or without LOGIN.
 const KINDS: [&str; 3] = ["USER", "ROLE", "GROUP"];
 
-/// Parses a statement about users and rights; None when the text begins another one.
+/// Parses a statement about users and privileges; None for any other statement.
 pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessStatement>> {
     let word = |at: usize, spelled: &str| source.is_word_at(at, spelled);
     let is_role = KINDS.iter().any(|kind| word(1, kind));
@@ -37,7 +38,7 @@ pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessState
     } else if word(0, "ALTER") && word(1, "DEFAULT") && word(2, "PRIVILEGES") {
         return Err(source
             .unsupported("ALTER DEFAULT PRIVILEGES", None)
-            .with_hint("GRANT pg_read_all_data or pg_write_all_data: they hold for future tables too"));
+            .with_hint("GRANT pg_read_all_data or pg_write_all_data: they apply to future tables too"));
     } else if word(0, "ALTER") && gives_owner() {
         set_owner(source, &mut routines)?.into()
     } else {
@@ -46,7 +47,7 @@ pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessState
     Ok(Some(AccessStatement { routines, ..statement }))
 }
 
-/// How many tokens stand before what follows the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
+/// Returns the index of the first token after the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
 fn behind_name(source: &Source) -> usize {
     let name = if source.is_word_at(2, "IF") && source.is_word_at(3, "EXISTS") { 4 } else { 2 };
     let token = |at: usize| &source.parser.peek_nth_token_ref(at).token;
@@ -76,7 +77,7 @@ fn list<T>(source: &mut Source, mut item: impl FnMut(&mut Source) -> Result<T>) 
     Ok(items)
 }
 
-/// The name of a role, or one of the words for who asks.
+/// Parses a role name, or CURRENT_USER or one of its synonyms.
 fn role(source: &mut Source) -> Result<String> {
     if take_any(source, &["CURRENT_USER", "SESSION_USER", "CURRENT_ROLE"]).is_some() {
         return Ok(ASKER.into());
@@ -93,12 +94,12 @@ fn roles(source: &mut Source) -> Result<Vec<String>> {
     list(source, grantee)
 }
 
-/// The name of a table, a view or a sequence, perhaps with its schema.
+/// Parses the name of a table, a view or a sequence, optionally schema-qualified.
 fn object(source: &mut Source) -> Result<String> {
     source.object_name().map(|name| name.text)
 }
 
-/// What stands between GRANT or REVOKE and TO or FROM.
+/// The privileges or roles that a GRANT or REVOKE lists.
 enum Granted {
     Rights(Rights, Vec<Target>),
     Roles(Vec<String>),
@@ -112,22 +113,24 @@ fn granted(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Grant
             source.take_word("PRIVILEGES");
         }
         if source.parser.peek_token_ref().token == Token::LParen {
-            let error = source.unsupported("a right on single columns", name.at);
-            return Err(error.with_hint("make a view of these columns and grant SELECT on it"));
+            let error = source.unsupported("a privilege on single columns", name.at);
+            return Err(error.with_hint("create a view of these columns and grant SELECT on it"));
         }
         Ok(name)
     })?;
     if !source.take_word("ON") {
         return Ok(Granted::Roles(names.into_iter().map(|name| name.text).collect()));
     }
-    let right = |name: &Name| match name.text.as_str() {
+    let right = |name: &Name| {
+        match name.text.as_str() {
         "all" => Ok(Rights::ALL),
         text => Rights::named(text).ok_or_else(|| {
-            source.unsupported(&format!("the right to {}", text.to_uppercase()), name.at.or(at)).with_hint(
-                "there are: SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
+            source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at.or(at)).with_hint(
+                "the privileges are SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
                  CREATE on the schema public",
             )
         }),
+    }
     };
     let rights = names.iter().map(right).try_fold(Rights::NONE, |all, right| right.map(|right| all.with(right)))?;
     Ok(Granted::Rights(rights, targets(source, routines)?))
@@ -168,7 +171,7 @@ fn targets(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Vec<T
     }
     const OTHERS: [&str; 6] = ["LANGUAGE", "TYPE", "DOMAIN", "TABLESPACE", "FOREIGN", "PARAMETER"];
     if let Some(kind) = OTHERS.iter().find(|kind| is_kind(source, &[kind])) {
-        return Err(source.unsupported(&format!("a right on a {}", kind.to_lowercase()), at));
+        return Err(source.unsupported(&format!("a privilege on a {}", kind.to_lowercase()), at));
     }
     if source.take_word("SEQUENCE") {
         return list(source, |source| object(source).map(Target::Sequence));
@@ -177,13 +180,13 @@ fn targets(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Vec<T
     list(source, |source| object(source).map(Target::Table))
 }
 
-/// Whether one of these words comes next, as the kind of what is named behind it.
+/// Whether one of these words comes next and is followed by an object name.
 fn is_kind(source: &Source, kinds: &[&str]) -> bool {
     let is_next = kinds.iter().any(|kind| source.is_word(kind));
     is_next && matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_))
 }
 
-/// The name of a procedure or a function, also of a role, perhaps with the types of its parameters.
+/// Parses the name of a procedure or function, optionally with a role prefix and parameter types.
 fn routine(source: &mut Source, kind: &str, routines: &mut Vec<RoutineName>) -> Result<String> {
     let first = source.name()?.text;
     let name = match source.parser.consume_token(&Token::Period) {
@@ -195,7 +198,7 @@ fn routine(source: &mut Source, kind: &str, routines: &mut Vec<RoutineName>) -> 
     Ok(name)
 }
 
-/// The only schema there is.
+/// Parses a schema name, which must be `public`.
 fn schema(source: &mut Source) -> Result<()> {
     let name = source.name()?;
     if name.text == PUBLIC {
@@ -276,7 +279,7 @@ fn set_owner(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Acc
     source.expect_word("ALTER")?;
     let at = source.here();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
-    let kind = kind.ok_or_else(|| source.unsupported("OWNER TO of such a thing", at))?;
+    let kind = kind.ok_or_else(|| source.unsupported("OWNER TO for this kind of object", at))?;
     source.refuse(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
     let name = if ROUTINES.contains(&kind) { routine(source, kind, routines)? } else { object(source)? };
     source.expect_word("OWNER")?;
@@ -289,7 +292,7 @@ fn set_owner(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Acc
     Ok(AccessChange::SetOwner { of, to: role(source)? })
 }
 
-/// What CREATE and ALTER say of a role.
+/// The options of CREATE ROLE and ALTER ROLE.
 #[derive(Default)]
 struct Options {
     can_log_in: Option<bool>,
@@ -298,16 +301,16 @@ struct Options {
 }
 
 fn options(source: &mut Source) -> Result<Options> {
-    /// What every role is, whether or not it is said.
+    /// Options that hold for every role, so they are accepted and ignored.
     const TRUE: [&str; 6] = ["INHERIT", "NOSUPERUSER", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
     const OTHERS: [(&str, &str); 11] = [
         ("SUPERUSER", "GRANT admin TO the user"),
         ("CREATEROLE", "GRANT admin TO the user"),
         ("CREATEDB", "a cluster is one database"),
-        ("NOINHERIT", "a member always has the rights of its roles"),
+        ("NOINHERIT", "a member always has the privileges of its roles"),
         ("REPLICATION", "picodata replicates by itself"),
-        ("BYPASSRLS", "there are no policies for rows"),
-        ("VALID", "ALTER USER ... NOLOGIN when the time has come"),
+        ("BYPASSRLS", "there is no row-level security"),
+        ("VALID", "run ALTER USER ... NOLOGIN when the account should expire"),
         ("CONNECTION", "connections are not limited by user"),
         ("IN", "GRANT the role afterwards"),
         ("ROLE", "GRANT the role afterwards"),
@@ -334,7 +337,7 @@ fn options(source: &mut Source) -> Result<Options> {
     }
 }
 
-/// `'...'`, a parameter or NULL, and USING with the only verifier to keep.
+/// Parses a password (`'...'`, a parameter or NULL) and an optional USING, which names the only verifier to store.
 fn password(source: &mut Source) -> Result<Option<Password>> {
     if source.take_word("NULL") {
         return Ok(None);
@@ -346,11 +349,11 @@ fn password(source: &mut Source) -> Result<Option<Password>> {
             let number = name.trim_start_matches('$').parse::<usize>().ok().and_then(|number| number.checked_sub(1));
             Password { parameter: number, ..Password::new(String::new()) }
         }
-        // What was found instead may be the password without its quotes.
+        // Do not quote the token in the error: it may be the password without its quotes.
         _ => {
             return Err(Error::new(
                 Code::Syntax,
-                "behind PASSWORD stands a text in single quotes, a parameter or NULL",
+                "PASSWORD must be followed by a string in single quotes, a parameter or NULL",
             ));
         }
     };
@@ -399,7 +402,7 @@ fn alter(source: &mut Source) -> Result<AccessStatement> {
     Ok(AccessStatement { password: password.flatten(), ..change.into() })
 }
 
-/// Parses `audit = 'read,write'` behind SET, and `audit` behind RESET.
+/// Parses `audit = 'read,write'` after SET, and `audit` after RESET.
 fn set_audit(source: &mut Source, name: String, at: Option<Position>) -> Result<AccessChange> {
     if !source.take_word("audit") {
         return Err(source.unsupported("ALTER USER ... SET of anything but audit", at));
@@ -431,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_say_what_postgresql_says_by_them() {
+    fn access_statements_have_their_postgresql_meaning() {
         for (text, meaning) in [
             ("CREATE USER app PASSWORD 'secret'", "create role app login"),
             ("create role if not exists Reader with nologin", "create role reader nologin"),
@@ -463,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_not_is_refused_by_name() {
+    fn unsupported_clauses_are_named_in_the_error() {
         for (text, named) in [
             ("GRANT SELECT (a) ON t TO b", "single columns"),
             ("GRANT TRIGGER ON t TO b", "TRIGGER"),
@@ -481,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_in_no_error_and_no_debug_output() {
+    fn passwords_do_not_appear_in_errors_or_debug_output() {
         for text in
             ["CREATE USER a PASSWORD 'geheim' x", "ALTER USER a PASSWORD geheim", "CREATE USER a PASSWORD 'geheim"]
         {

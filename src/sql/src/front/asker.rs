@@ -1,16 +1,16 @@
-//! CURRENT_USER: the name of the user who asks.
+//! Replaces CURRENT_USER and its synonyms with a hidden parameter that is bound to the caller's name.
 
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// Stands for who asks in the place of a role's name. No role has this name.
+/// The role name that stands for the caller. No real role has this name.
 pub const ASKER: &str = "current_user";
 
 const WORDS: [&str; 3] = [ASKER, "session_user", "current_role"];
 /// Statements in which the words are names of roles.
 const ABOUT_ROLES: [&str; 5] = ["grant", "revoke", "reassign", "alter", "drop"];
 
-/// Makes each such word the placeholder behind the last parameter; whether there were any.
+/// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
 pub(super) fn take(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     if ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;

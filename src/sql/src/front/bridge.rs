@@ -1,4 +1,4 @@
-//! The query engine as the front asks for it. The only file of the front that knows the engine.
+//! Implements `QueryEngine` on top of `engine`. This is the only file of the front end that imports the engine.
 
 use crate::cluster::{Cluster, Schema};
 use crate::engine::errors::translate;
@@ -15,7 +15,7 @@ use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Bounds that may change while queries run; a query goes by those in force when it begins.
+/// Query limits that can be reconfigured at run time. A query uses the values in force when it begins.
 #[derive(Debug)]
 pub struct QueryBounds {
     pub rows_max: AtomicUsize,
@@ -25,7 +25,7 @@ pub struct QueryBounds {
 }
 
 impl QueryBounds {
-    /// Bounds with the memory in bytes of one query on one instance.
+    /// `memory_bytes_max` applies to one query on one instance.
     pub fn new(rows_max: usize, memory_bytes_max: usize, concurrent_max: usize) -> Self {
         Self {
             rows_max: rows_max.into(),
@@ -35,7 +35,7 @@ impl QueryBounds {
     }
 }
 
-/// The engine with bounds on each query.
+/// The query engine together with the limits that it applies to each query.
 #[derive(Clone)]
 pub struct EngineQueries {
     pub engine: Arc<Engine>,
@@ -56,7 +56,7 @@ impl EngineQueries {
 #[async_trait]
 impl QueryEngine for EngineQueries {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
-        let _place = self.bounds.places.take(request.deadline).await?;
+        let _slot = self.bounds.places.take(request.deadline).await?;
         let output = self.engine.query(cluster.clone(), self.input(request)).await?;
         Ok(Box::new(Batches::new(output)))
     }
@@ -71,7 +71,7 @@ impl QueryEngine for EngineQueries {
     }
 
     async fn explain(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, analyze: bool) -> Result<Vec<String>> {
-        let _place = self.bounds.places.take(request.deadline).await?;
+        let _slot = self.bounds.places.take(request.deadline).await?;
         let input = self.input(request);
         if analyze {
             self.engine.explain_analyze(cluster.clone(), input).await
@@ -81,7 +81,7 @@ impl QueryEngine for EngineQueries {
     }
 }
 
-/// A result whose batches are handed on one by one.
+/// A finished query result that is returned one batch at a time.
 struct Batches {
     columns: Vec<ResultColumn>,
     output: QueryOutput,
@@ -117,7 +117,7 @@ impl RowStream for Batches {
         Ok(Some(fit))
     }
 
-    /// Values take the way over MessagePack: there, each type already has the form that columns accept.
+    /// Converts through MessagePack, where each type already has the form that columns accept.
     async fn next_values(&mut self) -> Result<Option<Vec<Vec<Value>>>> {
         let mut encoded = Vec::new();
         let Some(count) = self.next_encoded(&mut encoded).await? else { return Ok(None) };

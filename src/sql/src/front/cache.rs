@@ -1,13 +1,14 @@
-//! Statements by their text, so that a text is parsed and compiled once.
+//! A cache of statements keyed by SQL text, so that each is parsed and compiled once.
 //!
-//! An entry is of one catalog version and is forgotten when it is asked for at another. The cache is bounded by entries
-//! and by bytes of text. What goes first is chosen by the clock algorithm: a hand walks over the entries and takes the
-//! first that was not used since it last came by, so a hit costs a lookup and a flag.
+//! An entry is valid for one catalog version and is removed when it is looked up at another. The cache is limited by
+//! the number of entries and the total size of their SQL text. Eviction uses the clock algorithm: a hand sweeps over
+//! the entries and evicts the first that was not used since the last sweep, so a hit costs one lookup and setting a
+//! flag.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Longer texts are not kept: they are rarely sent twice.
+/// Longer statements are not cached: they are rarely sent twice.
 pub const TEXT_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug)]
@@ -42,14 +43,14 @@ impl<T> StatementCache<T> {
         self.entries.is_empty()
     }
 
-    /// What is known of the text at this catalog version.
+    /// Returns the cached value for the SQL text at this catalog version.
     pub fn get(&mut self, text: &str, version: u64) -> Option<&Arc<T>> {
-        let place = *self.places.get(text)?;
-        if self.entries[place].version != version {
-            self.remove(place);
+        let index = *self.places.get(text)?;
+        if self.entries[index].version != version {
+            self.remove(index);
             return None;
         }
-        let entry = &mut self.entries[place];
+        let entry = &mut self.entries[index];
         entry.was_used = true;
         Some(&entry.value)
     }
@@ -58,8 +59,8 @@ impl<T> StatementCache<T> {
         if text.len() > TEXT_BYTES_MAX.min(self.bytes_max) || self.entries_max == 0 {
             return;
         }
-        if let Some(place) = self.places.get(text) {
-            self.remove(*place);
+        if let Some(index) = self.places.get(text) {
+            self.remove(*index);
         }
         while self.entries.len() >= self.entries_max || self.bytes + text.len() > self.bytes_max {
             self.evict();
@@ -79,12 +80,12 @@ impl<T> StatementCache<T> {
         }
     }
 
-    fn remove(&mut self, place: usize) {
-        let entry = self.entries.swap_remove(place);
+    fn remove(&mut self, index: usize) {
+        let entry = self.entries.swap_remove(index);
         self.places.remove(&entry.text);
         self.bytes -= entry.text.len();
-        if let Some(moved) = self.entries.get(place) {
-            self.places.insert(moved.text.clone(), place);
+        if let Some(moved) = self.entries.get(index) {
+            self.places.insert(moved.text.clone(), index);
         }
     }
 }
@@ -95,7 +96,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn entries_are_of_one_version() {
+    fn a_lookup_at_another_version_removes_the_entry() {
         let mut cache = StatementCache::new(8, 1000);
         cache.insert("a", 1, Arc::new(1));
         assert_eq!(cache.get("a", 1).map(|v| **v), Some(1));
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_stays() {
+    fn a_recently_used_entry_is_not_evicted() {
         let mut cache = StatementCache::new(3, 1000);
         for text in ["a", "b", "c"] {
             cache.insert(text, 1, Arc::new(text.to_owned()));
@@ -117,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bounds_hold_and_answers_are_right(texts in proptest::collection::vec((0u32..40, 0u64..3, any::<bool>()), 0..400)) {
+        fn limits_hold_and_lookups_return_the_inserted_value(texts in proptest::collection::vec((0u32..40, 0u64..3, any::<bool>()), 0..400)) {
             let mut cache = StatementCache::new(10, 60);
             for (n, version, insert) in texts {
                 let text = format!("{n:0width$}", width = 1 + n as usize % 12);

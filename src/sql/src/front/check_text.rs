@@ -1,7 +1,7 @@
 //! The text of a CHECK constraint, which is stored beside its compiled steps.
 //!
-//! The steps know columns by position, so they are right whatever is renamed. The text has names. It is shown to users, and
-//! compiled again when a column changes its type, so it has to follow the table's present names.
+//! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
+//! It is shown to users and recompiled when a column changes its type, so it must follow renames.
 
 use crate::front::program::{Part, Scope, condition};
 use crate::syntax::dialect::PicodataDialect;
@@ -21,8 +21,8 @@ pub(super) fn compile(expr: &Expr, table: &str, columns: &[(String, usize, Colum
     Ok(Program { text: printed(expr.clone())?, ..program })
 }
 
-/// The condition of a constraint with the names that its columns have in this definition, whatever they were called when its
-/// text was stored; None for a text that can not be read.
+/// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
+/// the text cannot be parsed.
 pub(super) fn condition_in(check: &Check, table: &Table) -> Option<Expr> {
     let mut expr = Parser::new(&PicodataDialect).try_with_sql(&check.program.text).ok()?.parse_expr().ok()?;
     // The compiler reads from left to right, so columns first occur in the steps in the same order as in the text.
@@ -37,7 +37,7 @@ pub(super) fn condition_in(check: &Check, table: &Table) -> Option<Expr> {
     Some(expr)
 }
 
-/// The old and the new text of each constraint that reads the column at `position`, once that is called `name`.
+/// Returns the old and new text of each constraint that reads the column at `position`, when it is renamed to `name`.
 pub(super) fn after_rename(table: &Table, position: usize, name: &str) -> Vec<(String, String)> {
     let mut renamed = table.clone();
     name.clone_into(&mut renamed.columns[position].name);
@@ -82,7 +82,7 @@ fn identifier(name: &str) -> Ident {
     if is_plain { Ident::new(name) } else { quoted(name) }
 }
 
-/// A text that is parsed to the same condition.
+/// Prints a condition as SQL that parses back to the same condition.
 fn printed(mut expr: Expr) -> Result<String> {
     struct Printing;
     impl walk::Change for Printing {

@@ -1,6 +1,6 @@
-//! Clauses that the parser knows and nothing here carries out: each is refused by name, never dropped.
+//! Rejects clauses that the parser accepts but picodata does not implement, so that none is silently ignored.
 //!
-//! The trees are taken apart field by field, so that a clause that a new version of the parser knows can not be forgotten.
+//! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::names::{Relation, in_no_schema};
 use crate::front::syntax_errors::NO_LOCKS;
@@ -16,8 +16,8 @@ use sqlparser::ast::{
     SelectFlavor, TableAlias, TableFactor, With,
 };
 
-/// Calls of functions that SQL does not list get the schema's name, unless the text is `stored`: the engine wrote its
-/// own into it.
+/// Rejects unsupported clauses, and qualifies calls of unlisted functions with the schema name. Calls in `stored` SQL
+/// are left alone, because it may contain the engine's internal functions.
 ///
 /// Errors: `Unsupported`.
 pub fn check(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
@@ -50,7 +50,7 @@ impl walk::Change for Clauses {
             return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS));
         }
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
-        refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT behind a query")?;
+        refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
         refuse(!pipe_operators.is_empty(), "the operator |>")?;
         if let Some(OrderBy { kind, interpolate }) = order_by {
             refuse(interpolate.is_some(), "INTERPOLATE")?;
@@ -66,7 +66,7 @@ impl walk::Change for Clauses {
         }
         if let Some(With { with_token: _, recursive: _, cte_tables }) = with {
             cte_tables.iter().try_for_each(|cte| {
-                refuse(cte.from.is_some(), "FROM behind a query of WITH")?;
+                refuse(cte.from.is_some(), "FROM after a WITH query")?;
                 alias(Some(&cte.alias))
             })?;
         }
@@ -113,7 +113,7 @@ impl walk::Change for Clauses {
         refuse(*flavor != SelectFlavor::Standard, "FROM before SELECT")?;
         match group_by {
             GroupByExpr::All(_) => refuse(true, "GROUP BY ALL"),
-            GroupByExpr::Expressions(_, modifiers) => refuse(!modifiers.is_empty(), "WITH behind GROUP BY"),
+            GroupByExpr::Expressions(_, modifiers) => refuse(!modifiers.is_empty(), "WITH after GROUP BY"),
         }
     }
 
@@ -132,15 +132,15 @@ impl walk::Change for Clauses {
                 // Only a field's name can follow a dot otherwise.
                 refuse(
                     access_chain.iter().any(|part| matches!(part, AccessExpr::Dot(Expr::Function(_)))),
-                    "a call behind a dot",
+                    "a call after a dot",
                 )
             }
-            // The parser takes any words and texts there, and writes them without their quotes.
+            // The parser accepts any words and strings as type modifiers, and prints them without their quotes.
             Expr::Cast { data_type: DataType::Custom(name, modifiers), .. } => refuse(
                 modifiers.iter().any(|modifier| modifier.parse::<u64>().is_err()),
                 &format!("the type {name}(...)"),
             ),
-            // Elsewhere a text with a wrong escape stands for its own bytes. Here it can only be a mistake.
+            // Elsewhere a string with an invalid escape stands for its own bytes. In a cast it can only be a mistake.
             Expr::Cast { expr: value, data_type, .. } if !self.stored => match literal::constant(value) {
                 Some(Ok(Value::Text(written)))
                     if column_type(data_type).is_ok_and(|ty| ty == ColumnType::Varbinary) =>
@@ -150,7 +150,7 @@ impl walk::Change for Clauses {
                 _ => Ok(()),
             },
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
-                // What is none of SQL's functions may be one of the users'.
+                // A function that is not built in may be user-defined.
                 [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {
                     function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
                     Ok(())
@@ -180,10 +180,10 @@ impl walk::Change for Clauses {
                 }
                 refuse(sample.is_some(), "TABLESAMPLE")?;
                 refuse(*with_ordinality, "WITH ORDINALITY")?;
-                refuse(!with_hints.is_empty() || !index_hints.is_empty(), "a hint behind a table")?;
+                refuse(!with_hints.is_empty() || !index_hints.is_empty(), "a hint after a table")?;
                 refuse(version.is_some(), "a version of a table")?;
                 refuse(!partitions.is_empty(), "PARTITION")?;
-                refuse(json_path.is_some(), "a path behind a table")?;
+                refuse(json_path.is_some(), "a path after a table")?;
                 alias(known_as.as_ref())
             }
             TableFactor::Derived { lateral: _, subquery: _, alias: known_as, sample } => {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_carries_out_is_refused() {
+    fn unimplemented_clauses_are_rejected() {
         for (text, clause) in [
             ("SELECT 1 FROM t TABLESAMPLE BERNOULLI (10)", "TABLESAMPLE"),
             ("SELECT 1 FROM (SELECT 1) t TABLESAMPLE SYSTEM (10)", "TABLESAMPLE"),

@@ -1,4 +1,4 @@
-//! ALTER COLUMN TYPE as changes of the catalog.
+//! Translates ALTER COLUMN TYPE into catalog changes.
 
 use crate::front::change::quoted;
 use crate::front::check_text;
@@ -8,11 +8,11 @@ use model::program::Step;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::Expr;
 
-/// What gives the column at this position another type: one alteration where all values stay as they are; otherwise the
-/// conversion, with the column's default and constraints made anew.
-/// `original` is the table as it was before the statement, whose values `using` reads.
+/// Returns the alterations that change the type of the column at `at`: a single `SetType` if all values stay as they
+/// are, otherwise a conversion that also recreates the column's default and constraints. `original` is the table before
+/// the statement, whose values `using` reads.
 ///
-/// Errors: `WrongType` for values, a default or a constraint that do not go with the type; those of `using`.
+/// Errors: `WrongType` when the values, the default or a constraint do not fit the type; those of `using`.
 pub(super) fn alterations(
     table: &Table,
     original: &Table,
@@ -34,7 +34,8 @@ pub(super) fn alterations(
     let mut alterations = vec![converts];
     alterations.extend(default(column, ty)?);
     for check in table.checks.iter().filter(|check| check.program.columns().any(|read| read == at)) {
-        // A text that is compiled to other steps than the stored ones stays as it is: the catalog refuses to go on then.
+        // If the text compiles to different steps than the stored ones, keep the constraint: the catalog then rejects
+        // the change.
         let is_same = |expr: &Expr| compiled(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
         if let Some(expr) = check_text::condition_in(check, table).filter(is_same) {
             let program = compiled(check, &expr, &after)?;
@@ -45,8 +46,8 @@ pub(super) fn alterations(
     Ok(alterations)
 }
 
-/// The columns of a table, each at the position that has its value from before the conversions since `original`. Rows keep
-/// those values until the batch is committed.
+/// Returns the table's columns, each at the position that holds its value from before the conversions made since
+/// `original`. Rows keep those values until the batch is committed.
 fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
     let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
         while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {
@@ -60,7 +61,7 @@ fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, Colu
 /// The column's default for the new type, if it has one.
 fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
     let unfit = || {
-        let message = format!("the default of column \"{}\" can not be converted to {ty}", column.name);
+        let message = format!("the default of column \"{}\" cannot be converted to {ty}", column.name);
         Error::new(Code::WrongType, message).with_hint("DROP DEFAULT first, and SET DEFAULT afterwards")
     };
     let default = column.default.clone().map(|value| convert(value, Some(column.ty), ty));
@@ -72,7 +73,7 @@ fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
     Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated }))
 }
 
-/// The condition of a constraint, compiled for a definition.
+/// Compiles the condition of a constraint against a table definition.
 fn compiled(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
     check_text::compile(expr, &table.name, &columns_of(table)).map_err(|error| {
         let message = format!("constraint \"{}\": {}", check.name, error.message);

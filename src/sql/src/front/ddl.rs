@@ -1,8 +1,9 @@
-//! Schema statements: CREATE and DROP of tables, indexes, views and sequences, ALTER TABLE, TRUNCATE.
+//! Parses DDL statements: CREATE and DROP of tables, indexes, views and sequences, ALTER TABLE and TRUNCATE.
 //!
-//! The parser reads names, columns and constraints; our own clauses (USING, DISTRIBUTED, IN TIER, WITH, WAIT APPLIED,
-//! OPTION) are read here with its token interface, in any order, each once. A CREATE TABLE leaves as a complete and
-//! checked `model::Table`; what needs the schema (columns of an index, the table of an index) stays a name.
+//! sqlparser reads names, columns and constraints. Our own clauses (USING, DISTRIBUTED, IN TIER, WITH, WAIT APPLIED,
+//! OPTION) are read here from its tokens; they may come in any order, each at most once. CREATE TABLE yields a
+//! complete, validated `model::Table`. Names that need the schema, such as the table and columns of an index, stay
+//! unresolved.
 
 use crate::front::check_text;
 use crate::front::ddl_alter::{alter_index, alter_table, comment};
@@ -27,7 +28,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-/// The longest time that OPTION (TIMEOUT = ...) can ask for: a day.
+/// The maximum value of OPTION (TIMEOUT = ...): one day.
 const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 
 /// Parses a statement that begins with CREATE, ALTER, DROP or TRUNCATE.
@@ -85,16 +86,16 @@ pub(super) fn schema_statement(source: &mut Source) -> Result<SchemaStatement> {
     Err(source.unsupported(&what, at))
 }
 
-/// There is one schema, which tools make sure of.
+/// Accepts only `CREATE SCHEMA IF NOT EXISTS public`, which tools run to ensure that the schema exists.
 fn create_schema(source: &mut Source) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.name()?;
     if name.text != PUBLIC {
         let error = source.unsupported("a schema besides \"public\"", name.at);
-        return Err(error.with_hint("begin the names of tables with it: shop_orders"));
+        return Err(error.with_hint("use a prefix in table names instead, such as shop_orders"));
     }
     if !if_not_exists {
-        return Err(Error::new(Code::AlreadyExists, "schema \"public\" exists already"));
+        return Err(Error::new(Code::AlreadyExists, "schema \"public\" already exists"));
     }
     finish_all(source, Vec::new())
 }
@@ -116,12 +117,12 @@ fn truncate(source: &mut Source) -> Result<SchemaStatement> {
     if source.is_word("RESTART") {
         return Err(source
             .unsupported("RESTART IDENTITY", source.here())
-            .with_hint("a sequence gives each number once"));
+            .with_hint("a sequence never repeats a value"));
     }
     if source.take_word("CONTINUE") {
         source.expect_word("IDENTITY")?;
     }
-    // Both are about foreign keys, of which there are none.
+    // Both concern foreign keys, which are not supported, so they have no effect.
     if !source.take_word("CASCADE") {
         source.take_word("RESTRICT");
     }
@@ -194,7 +195,7 @@ fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
     finish(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
 }
 
-/// The clauses that any schema statement can end in.
+/// Parses the trailing clauses that any DDL statement may have, and builds the statement.
 pub(super) fn finish(source: &mut Source, action: SchemaAction) -> Result<SchemaStatement> {
     finish_all(source, vec![action])
 }
@@ -209,7 +210,7 @@ pub(super) fn finish_all(source: &mut Source, actions: Vec<SchemaAction>) -> Res
 pub(super) fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> Result<bool> {
     if source.take_word("WAIT") {
         source.expect_word("APPLIED")?;
-        // Every schema change waits for all online instances, which is what both words ask for and more.
+        // Every schema change waits for all online instances, which satisfies both GLOBALLY and LOCALLY.
         clauses.waits_globally = source.take_word("GLOBALLY");
         if !clauses.waits_globally {
             source.expect_word("LOCALLY")?;
@@ -227,8 +228,9 @@ pub(super) fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> 
     source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let seconds = number.parse::<f64>().ok().filter(|s| *s > 0.0 && *s <= TIMEOUT_SECONDS_MAX);
     let seconds = seconds.ok_or_else(|| {
-        let what = format!("TIMEOUT = {number}: seconds go from above 0 to {TIMEOUT_SECONDS_MAX}");
-        error_at(Code::InvalidStatement, what, source.text, at)
+        let message =
+            format!("TIMEOUT = {number}: the timeout must be above 0 and at most {TIMEOUT_SECONDS_MAX} seconds");
+        error_at(Code::InvalidStatement, message, source.text, at)
     })?;
     once(source, &mut clauses.timeout_ms, (seconds * 1000.0).ceil() as u64, "OPTION")?;
     Ok(true)
@@ -252,7 +254,7 @@ fn create_table(source: &mut Source) -> Result<SchemaStatement> {
     }
     let (definitions, constraints) = source.ask(Parser::parse_columns)?;
     if definitions.len() > COLUMNS_MAX {
-        let message = format!("a table has {COLUMNS_MAX} columns at most, not {}", definitions.len());
+        let message = format!("a table can have at most {COLUMNS_MAX} columns, not {}", definitions.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let mut columns = Vec::with_capacity(definitions.len());
@@ -291,7 +293,7 @@ fn table_clauses(source: &mut Source) -> Result<TableClauses> {
     }
 }
 
-/// The one option that a table has: `durability = 'replicated' | 'local'`.
+/// Parses the only table option: `durability = 'replicated' | 'local'`.
 pub(super) fn durability(source: &Source, options: &[SqlOption]) -> Result<Durability> {
     let refuse = |what: String| {
         let error = Error::new(Code::InvalidStatement, what);
@@ -302,17 +304,17 @@ pub(super) fn durability(source: &Source, options: &[SqlOption]) -> Result<Durab
         return Err(source.unsupported(&format!("the option \"{option}\""), None));
     };
     if !key.value.eq_ignore_ascii_case("durability") {
-        return Err(refuse(format!("there is no option \"{}\" of tables", key.value)));
+        return Err(refuse(format!("unknown table option \"{}\"", key.value)));
     }
     if let Some(other) = others.first() {
-        return Err(refuse(format!("the option \"{other}\" is one too many")));
+        return Err(refuse(format!("unexpected extra option \"{other}\"")));
     }
     let name = match value {
         Expr::Value(value) => value.clone().into_string(),
         Expr::Identifier(name) => Some(name.value.clone()),
         _ => None,
     };
-    name.as_deref().and_then(Durability::named).ok_or_else(|| refuse(format!("{value} is no durability")))
+    name.as_deref().and_then(Durability::named).ok_or_else(|| refuse(format!("{value} is not a valid durability")))
 }
 
 fn distribution(source: &mut Source) -> Result<DistributionDraft> {
@@ -334,9 +336,10 @@ fn distribution(source: &mut Source) -> Result<DistributionDraft> {
     Ok(DistributionDraft::By { key, tier })
 }
 
-/// The plain columns of an index or a key. Their directions say nothing: an index is read from either end.
+/// Returns the column names of an index or a key. ASC and DESC are ignored, because an index can be read in both
+/// directions.
 pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<Vec<Name>> {
-    // Texts are ordered by their bytes in every index, which is what these classes ask for.
+    // These operator classes request byte order for strings, which every index uses anyway.
     let is_usual = |class: &ObjectName| {
         ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
     };
@@ -351,7 +354,7 @@ pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<
     columns.iter().map(plain).collect()
 }
 
-/// The parts of a CREATE TABLE, on their way to a `Table`.
+/// Builds a `Table` from the parts of a CREATE TABLE.
 struct Assembly<'s, 't> {
     source: &'s Source<'t>,
     name: Name,
@@ -391,10 +394,10 @@ impl Assembly<'_, '_> {
         };
         for (position, draft) in self.columns.into_iter().enumerate() {
             let in_key = table.primary_key.contains(&position);
-            // PRIMARY KEY overrules NULL, as in PostgreSQL. DISTRIBUTED BY does not say as clearly that it would.
+            // PRIMARY KEY overrides an explicit NULL, as in PostgreSQL. For DISTRIBUTED BY that would be a surprise.
             if in_key && !has_own_key && draft.nullable == Some(true) {
-                let what = format!("column \"{}\" is part of the sharding key and can not be NULL", draft.name.text);
-                return Err(error_at(Code::InvalidStatement, what, self.source.text, draft.name.at));
+                let message = format!("column \"{}\" is part of the sharding key and cannot be NULL", draft.name.text);
+                return Err(error_at(Code::InvalidStatement, message, self.source.text, draft.name.at));
             }
             table.columns.push(draft.finish(in_key));
         }
@@ -402,7 +405,8 @@ impl Assembly<'_, '_> {
         Ok(table)
     }
 
-    /// A table without a primary key gets a hidden column with a number of its own in each row, behind the sharding key.
+    /// Adds a hidden row id column to a table without a primary key. Returns the key: the sharding key, then that
+    /// column.
     fn add_hidden_key(&mut self, distribution: Option<&Distribution>) -> Vec<usize> {
         let mut key = match distribution {
             Some(Distribution::Sharded { key, .. }) => key.clone(),
@@ -425,7 +429,7 @@ impl Assembly<'_, '_> {
         let columns = self.columns.iter().enumerate();
         let columns: Vec<_> = columns.map(|(at, column)| (column.name.text.clone(), at, column.ty)).collect();
         let mut checks: Vec<Check> = Vec::new();
-        // One too many is refused with the table; each is named after a look at all before it.
+        // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
             let program = check_text::compile(expr, &self.name.text, &columns)?;
             let name = match name {
@@ -442,8 +446,8 @@ impl Assembly<'_, '_> {
 
     fn position(&self, name: &Name) -> Result<usize> {
         self.columns.iter().position(|column| column.name.text == name.text).ok_or_else(|| {
-            let what = format!("table \"{}\" has no column \"{}\"", self.name.text, name.text);
-            let error = error_at(Code::NoSuchColumn, what, self.source.text, name.at);
+            let message = format!("table \"{}\" has no column \"{}\"", self.name.text, name.text);
+            let error = error_at(Code::NoSuchColumn, message, self.source.text, name.at);
             match nearest(&name.text, self.columns.iter().map(|column| column.name.text.as_str())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
@@ -466,13 +470,13 @@ impl Assembly<'_, '_> {
             }
         }
         if keys.len() > 1 {
-            let what = format!("table \"{}\" has more than one primary key", self.name.text);
-            return Err(error_at(Code::InvalidStatement, what, self.source.text, self.name.at));
+            let message = format!("table \"{}\" has more than one primary key", self.name.text);
+            return Err(error_at(Code::InvalidStatement, message, self.source.text, self.name.at));
         }
         Ok(keys.pop())
     }
 
-    /// UNIQUE constraints are unique indexes; `Table::validate` refuses those that a replicaset can not enforce alone.
+    /// UNIQUE constraints are unique indexes; `Table::validate` refuses those that a replicaset cannot enforce alone.
     fn unique_indexes(&self, constraints: &[TableConstraint]) -> Result<Vec<Index>> {
         let mut keys: Vec<(Option<String>, Vec<usize>)> = Vec::new();
         for (position, column) in self.columns.iter().enumerate() {
@@ -498,8 +502,8 @@ impl Assembly<'_, '_> {
     }
 }
 
-/// The distribution of a table without a primary key that has unique columns: by those that are in all of its unique keys, as each
-/// replicaset sees to its own rows only.
+/// Chooses the distribution of a table that has unique keys but no primary key: by the columns common to all unique
+/// keys, because each replicaset can enforce uniqueness only for its own rows.
 fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
     let (first, others) = indexes.split_first()?;
     let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
@@ -507,7 +511,7 @@ fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
     (!key.is_empty()).then(|| Distribution::Sharded { key, tier: DEFAULT_TIER.into() })
 }
 
-/// The name of a CHECK that was given none, as PostgreSQL makes it up.
+/// Generates the name of an unnamed CHECK constraint, as PostgreSQL does.
 pub(super) fn check_name(table: &str, read: &[&str], is_taken: impl Fn(&str) -> bool) -> String {
     let base = match read.split_first() {
         Some((first, others)) if others.iter().all(|other| other == first) => format!("{table}_{first}_check"),
@@ -518,8 +522,7 @@ pub(super) fn check_name(table: &str, read: &[&str], is_taken: impl Fn(&str) -> 
 }
 
 pub(super) fn no_foreign_keys() -> Error {
-    let message =
-        "foreign keys are not supported: a row and the row that it refers to may lie on different replicasets";
+    let message = "foreign keys are not supported: a row and the row that it refers to may be on different replicasets";
     Error::new(Code::Unsupported, message).with_hint("leave REFERENCES out, and check in the statement that writes")
 }
 

@@ -1,4 +1,4 @@
-//! ALTER TABLE, ALTER INDEX and COMMENT.
+//! Parses ALTER TABLE, ALTER INDEX and COMMENT.
 
 use crate::front::ddl::{durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::ddl_column::column;
@@ -77,7 +77,7 @@ pub(super) fn comment(source: &mut Source) -> Result<SchemaStatement> {
     let comment = match source.parser.next_token().token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
         Token::Word(word) if word.keyword == Keyword::NULL => None,
-        _ => return source.expected("a text in quotes, or NULL"),
+        _ => return source.expected("a string in quotes, or NULL"),
     };
     let alteration = Box::new(AlterDraft::SetComment { column, comment });
     finish(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
@@ -113,7 +113,7 @@ fn one_part(source: &Source, name: &ObjectName) -> Result<Name> {
     source.one_part(name)
 }
 
-/// The column, then its constraints.
+/// Returns the alterations of ADD COLUMN: the column first, then its constraints.
 fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> Result<Vec<AlterDraft>> {
     let mut draft = column(source, definition)?;
     let unique = draft.unique.take().map(|name| AlterDraft::AddUnique { name, columns: vec![draft.name.clone()] });

@@ -1,4 +1,4 @@
-//! A column of CREATE TABLE or ALTER TABLE ... ADD COLUMN, with its default.
+//! Parses a column definition of CREATE TABLE or ALTER TABLE ... ADD COLUMN, including its default.
 
 use crate::front::ddl::no_foreign_keys;
 use crate::front::ddl_constraint;
@@ -16,7 +16,7 @@ use model::table::ROW_ID;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
 use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, FunctionArguments, GeneratedAs};
 
-/// Numbers of hidden keys that an instance leases at once.
+/// The number of hidden key values that an instance reserves at a time.
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
 
 pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDraft> {
@@ -94,14 +94,14 @@ fn identity(
     options: Option<&[sqlparser::ast::SequenceOptions]>,
 ) -> Result<DefaultDraft> {
     if !ty.is_integer() {
-        return Err(Error::new(Code::WrongType, format!("an identity column is of an integer type, not {ty}")));
+        return Err(Error::new(Code::WrongType, format!("an identity column must have an integer type, not {ty}")));
     }
     let sequence = identity_sequence(source, ty, options.unwrap_or(&[]))?;
     let always = generated_as == GeneratedAs::Always;
     Ok(DefaultDraft::Generated(Generated::Identity { sequence, always }))
 }
 
-/// SERIAL and its kin.
+/// Returns the integer type of SERIAL, BIGSERIAL or SMALLSERIAL.
 fn serial_type(ty: &DataType) -> Option<ColumnType> {
     let DataType::Custom(name, modifiers) = ty else { return None };
     let ty = match name.to_string().to_lowercase().as_str() {
@@ -127,7 +127,7 @@ pub(super) fn hidden_key() -> ColumnDraft {
     }
 }
 
-/// A default as it was written, for a column of this type.
+/// Compiles the DEFAULT expression of a column of this type.
 ///
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
 pub(super) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
@@ -136,7 +136,7 @@ pub(super) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
     }
     if let Some(name) = nextval_of(expr) {
         if !ty.is_integer() {
-            return Err(Error::new(Code::WrongType, format!("nextval is a bigint, the column's type is {ty}")));
+            return Err(Error::new(Code::WrongType, format!("nextval returns bigint, but the column's type is {ty}")));
         }
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
@@ -150,7 +150,7 @@ pub(super) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
 }
 
-/// What constant expressions need: nothing.
+/// The evaluation context of a constant expression, which has no row.
 struct Nothing;
 
 impl Surroundings for Nothing {
@@ -180,7 +180,7 @@ pub(super) fn nextval_of(expr: &Expr) -> Option<String> {
     }
 }
 
-/// A name that is given as a text, folded and without the schema `public`.
+/// Case-folds a sequence name given as a string, and strips the schema `public`.
 fn sequence_name(written: &str) -> String {
     let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
         Some(quoted) => quoted.replace("\"\"", "\""),

@@ -1,7 +1,7 @@
-//! The clauses around a constraint's columns or condition. Constraints are checked at once, always, and with NULLs
-//! that differ from one another: a clause that asks for anything else is refused by name.
+//! Validates the optional clauses of constraints. Constraints are always enforced, are checked immediately and treat
+//! NULLs as distinct; a clause that requests anything else is rejected.
 //!
-//! The trees are taken apart field by field, so that a clause that a new version of the parser knows can not be forgotten.
+//! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::parse::Source;
 use crate::syntax::{Name, fold};

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP of procedures and functions, and CALL.
+//! Parses CREATE, ALTER and DROP of procedures and functions, and CALL.
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
@@ -12,12 +12,13 @@ use model::{Code, ColumnType, Error, Result, text};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-/// Words for what there is one of a name.
+/// The keywords that name a kind of routine.
 pub(super) const ROUTINES: [&str; 3] = ["PROCEDURE", "FUNCTION", "ROUTINE"];
-/// What PostgreSQL's planner is told of a function, and ours sees for itself.
+/// Function attributes that inform PostgreSQL's planner. They are ignored, because our planner sees the function's
+/// body.
 const PROMISES: [&str; 4] = ["IMMUTABLE", "STABLE", "VOLATILE", "LEAKPROOF"];
 
-/// Takes `PROCEDURE` or `FUNCTION`.
+/// Consumes `PROCEDURE` or `FUNCTION`.
 pub(super) fn routine_kind(source: &mut Source) -> Option<RoutineKind> {
     if source.take_word("PROCEDURE") {
         return Some(RoutineKind::Procedure);
@@ -40,7 +41,9 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
                 other => other.to_string(),
             };
             language = Some(Language::named(&written).ok_or_else(|| {
-                source.unsupported(&format!("LANGUAGE {written}"), at).with_hint("there are sql, plpgsql and lua")
+                source
+                    .unsupported(&format!("LANGUAGE {written}"), at)
+                    .with_hint("the languages are sql, plpgsql and lua")
             })?);
         } else if PROMISES.into_iter().any(|word| source.take_word(word)) {
             // Nothing depends on it.
@@ -53,7 +56,7 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
                 source.expect_word(word)?;
             }
         } else if source.take_word("EXTERNAL") {
-            // Says nothing: `EXTERNAL SECURITY DEFINER`.
+            // A noise word, as in `EXTERNAL SECURITY DEFINER`.
         } else if source.take_word("SECURITY") {
             as_owner = source.take_word("DEFINER");
             if !as_owner {
@@ -72,7 +75,7 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
         } else if source.is_word("BEGIN") || source.is_word("RETURN") {
             return Err(source
                 .unsupported("a body without AS", at)
-                .with_hint("write the body as a text: AS $$ ... $$"));
+                .with_hint("write the body as a string: AS $$ ... $$"));
         } else {
             break;
         }
@@ -83,10 +86,12 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
         None => return source.expected("LANGUAGE"),
     };
     if place.is_some() && language != Language::Lua {
-        return Err(source.unsupported("ON TABLE", None).with_hint("procedures in SQL go to their rows by themselves"));
+        return Err(source
+            .unsupported("ON TABLE", None)
+            .with_hint("SQL procedures are routed to their rows automatically"));
     }
     if language == Language::Lua && kind == RoutineKind::Function {
-        return Err(source.unsupported("a function in Lua", None).with_hint("make a procedure, and CALL it"));
+        return Err(source.unsupported("a function in Lua", None).with_hint("create a procedure, and CALL it"));
     }
     let needs = Vec::new();
     let routine =
@@ -113,7 +118,7 @@ fn returns(source: &mut Source, kind: RoutineKind) -> Result<Returns> {
     for word in ["SETOF", "TRIGGER", "VOID"] {
         if source.is_word(word) {
             let error = source.unsupported(&format!("RETURNS {word}"), at);
-            return Err(error.with_hint("there are RETURNS type and RETURNS TABLE (...); changes are for procedures"));
+            return Err(error.with_hint("use RETURNS type or RETURNS TABLE (...); to change data, use a procedure"));
         }
     }
     data_type(source).map(Returns::Value)
@@ -155,7 +160,7 @@ fn parameters(source: &mut Source) -> Result<Vec<Parameter>> {
         if source.take_word("DEFAULT") || source.parser.consume_token(&Token::Eq) {
             let expr = source.ask(Parser::parse_expr)?;
             let value = literal::constant(&expr);
-            let value = value.ok_or_else(|| source.unsupported("a parameter's DEFAULT that is no literal", at))?;
+            let value = value.ok_or_else(|| source.unsupported("a parameter's DEFAULT that is not a literal", at))?;
             default = Some(text::assigned(value?, ty)?);
         }
         Ok(Parameter { name, ty, default })
@@ -169,7 +174,7 @@ pub(super) fn alter_routine(source: &mut Source, kind: &str) -> Result<SchemaSta
     let at = source.here();
     if !source.take_word("RENAME") {
         return Err(source
-            .unsupported("ALTER of a procedure or function but RENAME TO and OWNER TO", at)
+            .unsupported("ALTER of a procedure or function other than RENAME TO and OWNER TO", at)
             .with_hint("use CREATE OR REPLACE"));
     }
     source.expect_word("TO")?;
@@ -194,7 +199,7 @@ pub(super) fn call(source: &mut Source) -> Result<Statement> {
     })?;
     let is_named = |argument: &(Option<_>, _)| argument.0.is_some();
     if arguments.iter().skip_while(|argument| !is_named(argument)).any(|argument| !is_named(argument)) {
-        return Err(Error::new(Code::Syntax, "arguments without a name stand before those with one"));
+        return Err(Error::new(Code::Syntax, "positional arguments must come before named arguments"));
     }
     Ok(Statement::Call(Call { name, arguments }))
 }

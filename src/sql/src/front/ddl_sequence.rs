@@ -1,4 +1,4 @@
-//! Sequences: CREATE SEQUENCE, and the options of identity columns.
+//! Parses CREATE SEQUENCE and the sequence options of identity columns.
 
 use crate::front::ddl::finish;
 use crate::front::parse::Source;
@@ -9,7 +9,7 @@ use sqlparser::ast::{Expr, SequenceOptions};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 
-/// What was said about a sequence; the rest follows from its direction and type.
+/// The options that were written. The others default according to the sequence's direction and type.
 #[derive(Default)]
 struct Options {
     start: Option<i64>,
@@ -26,13 +26,13 @@ impl Options {
         let min = self.min.unwrap_or(if increment < 0 { lowest } else { 1 });
         let max = self.max.unwrap_or(if increment < 0 { -1 } else { highest });
         let cache = self.cache.map_or(Ok(model::sequence::CACHE_DEFAULT), u32::try_from);
-        let cache = cache.map_err(|_| Error::new(Code::InvalidStatement, "CACHE is a number from 1 on"))?;
+        let cache = cache.map_err(|_| Error::new(Code::InvalidStatement, "CACHE must be a positive integer"))?;
         let start = self.start.unwrap_or(if increment < 0 { max } else { min });
         let sequence = Sequence { id: 0, start, increment, min, max, cache, ty: None };
         if min < lowest || max > highest {
             return Err(Error::new(
                 Code::InvalidStatement,
-                format!("a sequence of {ty} ends at {lowest} and {highest}"),
+                format!("the limits of a sequence of type {ty} must be between {lowest} and {highest}"),
             ));
         }
         sequence.validate()?;
@@ -60,7 +60,7 @@ pub(super) fn identity_sequence(source: &Source, ty: ColumnType, written: &[Sequ
 fn integer(expr: &Expr) -> Result<i64> {
     match literal::constant(expr) {
         Some(Ok(Value::Integer(integer))) => Ok(integer),
-        _ => Err(Error::new(Code::InvalidStatement, format!("{expr} is no whole number of 64 bits"))),
+        _ => Err(Error::new(Code::InvalidStatement, format!("{expr} is not a 64-bit integer"))),
     }
 }
 
@@ -73,7 +73,7 @@ pub(super) fn create_sequence(source: &mut Source) -> Result<SchemaStatement> {
         if source.take_word("AS") {
             ty = crate::syntax::types::column_type(&source.ask(Parser::parse_data_type)?)?;
             if !ty.is_integer() {
-                return Err(Error::new(Code::WrongType, format!("a sequence is of an integer type, not {ty}")));
+                return Err(Error::new(Code::WrongType, format!("a sequence must have an integer type, not {ty}")));
             }
         } else if source.take_word("START") {
             source.take_word("WITH");
@@ -92,7 +92,7 @@ pub(super) fn create_sequence(source: &mut Source) -> Result<SchemaStatement> {
                 return source.expected("MINVALUE, MAXVALUE or CYCLE");
             }
         } else if source.take_word("CYCLE") {
-            return Err(source.unsupported("CYCLE", None).with_hint("a number that comes again is no longer unique"));
+            return Err(source.unsupported("CYCLE", None).with_hint("repeated values would not be unique"));
         } else if source.take_word("OWNED") {
             return Err(source.unsupported("OWNED BY", None).with_hint("use GENERATED ... AS IDENTITY in the table"));
         } else {

@@ -1,4 +1,4 @@
-//! CREATE TABLE ... AS query.
+//! Parses CREATE TABLE ... AS query.
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
@@ -12,7 +12,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-/// Whether no columns with types come next, but AS, a clause, or nothing but names in parentheses.
+/// Whether the table name is followed by AS, a clause or a list of bare column names, and not by column definitions.
 pub(super) fn is_table_as(source: &Source) -> bool {
     if source.parser.peek_token_ref().token != Token::LParen {
         return !matches!(source.parser.peek_token_ref().token, Token::EOF | Token::SemiColon);
@@ -39,7 +39,7 @@ pub(super) fn create_table_as(source: &mut Source, name: Name, if_not_exists: bo
     clauses::check(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
-    source.refuse(changes, "a table of what a change returns")?;
+    source.refuse(changes, "CREATE TABLE AS with a data-modifying statement")?;
     balance(&mut query);
     let with_data = !source.parser.parse_keywords(&[Keyword::WITH, Keyword::NO, Keyword::DATA]);
     if with_data && source.parser.parse_keyword(Keyword::WITH) {

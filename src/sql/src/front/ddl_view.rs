@@ -1,4 +1,4 @@
-//! CREATE VIEW.
+//! Parses CREATE VIEW.
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
@@ -39,8 +39,8 @@ pub(super) fn create_view(source: &mut Source, replace: bool) -> Result<SchemaSt
     finish(source, SchemaAction::CreateView { name, columns, query, replace })
 }
 
-/// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a barrier to a reader who may not read
-/// its tables, and other readers have nothing to learn.
+/// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may
+/// not read its tables, and other users can read the hidden rows anyway.
 fn options(source: &mut Source) -> Result<()> {
     source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
     loop {

@@ -1,5 +1,6 @@
-//! A cluster in which schema changes are only noted, so that each statement of a text is compiled and checked on what
-//! those before it make. Its tables have no rows: masters look at the real ones when the batch is pending.
+//! A dry-run `Cluster` that records schema changes without applying them, so that each statement of a DDL batch is
+//! compiled and checked against the result of the earlier ones. Its tables have no rows: the masters validate the real
+//! rows while the batch is pending.
 
 use crate::cluster::{Cluster, Frames, Moment, NeedsIn, RowChange, Scan, ScanRequest, Schema, TupleBatch};
 use async_trait::async_trait;
@@ -16,7 +17,7 @@ pub(super) struct Draft {
 
 struct Noted {
     changes: Vec<SchemaChange>,
-    /// The schema after them.
+    /// The schema after these changes.
     schema: Arc<dyn Schema>,
 }
 
@@ -27,7 +28,7 @@ impl Draft {
         Self { cluster: Arc::clone(cluster), base, noted }
     }
 
-    /// All changes as one; None when IF EXISTS and the like have left none.
+    /// Returns the recorded changes as one batch; None when IF EXISTS or IF NOT EXISTS skipped all of them.
     pub fn batch(&self) -> Option<SchemaChange> {
         let changes = self.noted().changes.clone();
         let tables = changes.iter().filter_map(|change| self.base.table(change.subject()));
@@ -68,7 +69,7 @@ impl Cluster for Draft {
     }
 
     fn asked_by(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
-        Err(Error::internal("a draft of the schema runs a routine"))
+        Err(Error::internal("a schema draft cannot run a routine"))
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
@@ -91,11 +92,11 @@ impl Cluster for Draft {
     }
 
     async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn Frames>> {
-        Err(Error::internal("a draft of the schema asks another instance"))
+        Err(Error::internal("a schema draft cannot query another instance"))
     }
 
     async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
-        Err(Error::internal("a draft of the schema writes rows"))
+        Err(Error::internal("a schema draft cannot write rows"))
     }
 
     async fn catch_up(&self, _: Instant) -> Result<()> {

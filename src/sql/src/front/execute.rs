@@ -1,8 +1,7 @@
-//! One statement from its text to its result, on a worker thread.
+//! Executes one statement on a worker thread: from SQL text, parameters and a deadline to rows or a row count.
 //!
-//! In: text, parameters, a deadline. Out: rows or a count. The point path of the tx thread does not come through here;
-//! a point statement that does (because its text was too long to parse there, or its parameters were for the engine) is
-//! carried out like any other.
+//! The fast path for point statements runs on the tx thread and does not come through here. A point statement that does
+//! arrive here, because it was too long to parse there or its parameters need the engine, is executed like any other.
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
@@ -29,16 +28,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// Bounds on statements and their results.
+/// Limits on statements and their results.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub text: TextLimits,
     pub change: ChangeLimits,
-    /// Rows that a result may have.
+    /// The maximum number of rows in a result.
     pub result_rows_max: usize,
-    /// Bytes that a result may have, as MessagePack.
+    /// The maximum size of a result, in MessagePack bytes.
     pub result_bytes_max: usize,
-    /// Parsed statements that are kept, and the bytes of their texts.
+    /// The capacity of the statement cache, in entries and in bytes of SQL text.
     pub cache_entries_max: usize,
     pub cache_bytes_max: usize,
 }
@@ -56,25 +55,25 @@ impl Default for Limits {
     }
 }
 
-/// What one call allows its statement, within what the limits and settings allow all of them.
+/// The deadline, limits and progress flags of one statement. The instance's limits and settings apply as well.
 #[derive(Clone, Debug)]
 pub struct Within {
-    /// The time by which the result has to be there.
+    /// The time by which the result must be ready.
     pub deadline: Instant,
-    /// Rows that the result may have.
+    /// The maximum number of rows in the result.
     pub rows_max: usize,
-    /// Memory that each of the statement's queries may take on each instance.
+    /// The memory limit of each of the statement's queries on each instance.
     pub memory_bytes_max: usize,
-    /// Set when the statement begins to write: from then on, a caller that stops waiting does not know what was done.
+    /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
     pub began_writing: Arc<AtomicBool>,
-    /// The error that the statement waits for to pass: why it is not done when its time is over.
+    /// The transient error that the statement is waiting to retry. It explains a timeout.
     pub obstacle: Arc<Mutex<Option<Error>>>,
-    /// Ends the statement's queries.
+    /// Cancels the statement's queries.
     pub stop: Stop,
 }
 
 impl Within {
-    /// An allowance without other bounds than a deadline.
+    /// Creates a context with a deadline and no other limits.
     pub fn until(deadline: Instant) -> Self {
         Self {
             deadline,
@@ -99,21 +98,21 @@ pub enum Answer {
     Count(u64),
     /// The results of a transaction's statements.
     Transaction(Vec<Answer>),
-    /// What `write` made of an answer elsewhere.
+    /// A result that is already encoded in the format of `write`.
     Written(Vec<u8>),
 }
 
-/// A whole result.
+/// A complete result set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowSet {
     pub columns: Vec<ResultColumn>,
-    /// Arrays of MessagePack, one a row, one after the other.
+    /// The rows, as consecutive MessagePack arrays.
     pub rows: Vec<u8>,
     pub count: usize,
 }
 
 impl Answer {
-    /// How many rows changed.
+    /// The number of changed rows.
     pub(super) fn changed(&self) -> u64 {
         match self {
             Answer::Rows(_) => 0,
@@ -167,11 +166,11 @@ fn written_count(bytes: &[u8]) -> Option<u64> {
     reader.uint().ok().filter(|_| is_count)
 }
 
-/// Carries out statements. One serves all worker threads of an instance.
+/// Executes statements. All worker threads of an instance share one executor.
 pub struct Executor {
     pub(super) engine: Arc<dyn QueryEngine>,
     limits: Limits,
-    /// A tree depends on its text alone, so the catalog version is left at 0.
+    /// Parsed statements. Parsing does not depend on the schema, so the catalog version is always 0.
     cache: Mutex<StatementCache<Parsed>>,
     /// Compiled procedures by name, at their catalog versions.
     procedures: Mutex<StatementCache<Procedure>>,
@@ -184,11 +183,11 @@ impl Executor {
         Self { engine, limits, cache: Mutex::new(cache), procedures: Mutex::new(procedures) }
     }
 
-    /// Carries out one statement. This is the one place where statements are tried again: when a name is not known here,
-    /// once, after this instance has caught up with the cluster; when buckets, masters, connections or tables changed under
-    /// it, so that nothing of it was done, until its deadline.
+    /// Executes one statement. All statement retries happen here. After an unknown name, it is retried once, when this
+    /// instance has caught up with the cluster. After a change of buckets, masters, connections or tables that left it
+    /// without effect, it is retried until its deadline.
     ///
-    /// Errors: everything that a statement can meet; see docs/sql.md.
+    /// Errors: any statement error; see docs/sql.md.
     pub async fn execute(
         &self,
         cluster: &Arc<dyn Cluster>,
@@ -201,12 +200,12 @@ impl Executor {
         if parsed.params_count != params.len() {
             return Err(wrong_count(parsed.params_count, params.len()));
         }
-        let with_asker: Vec<Value>;
+        let with_user: Vec<Value>;
         let params = match parsed.names_asker {
             false => params,
             true => {
-                with_asker = params.iter().cloned().chain([Value::Text(cluster.user())]).collect();
-                &with_asker
+                with_user = params.iter().cloned().chain([Value::Text(cluster.user())]).collect();
+                &with_user
             }
         };
         let run = Execution { executor: self, cluster, text, params, within, deadline };
@@ -236,16 +235,16 @@ impl Executor {
         }
     }
 
-    /// A procedure, compiled for this schema.
+    /// Returns the procedure compiled for this schema, from the cache if possible.
     ///
-    /// Errors: those of `Procedure::compile`, when the schema has changed since it was made.
+    /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
         let known = self.known_procedure(&routine.name, schema.version());
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
         let compiled = Arc::new(Procedure::compile(Arc::clone(routine), schema)?);
-        // One that was replaced meanwhile is not kept.
+        // Do not cache a procedure that has been replaced in the meantime.
         if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
             let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
             procedures.insert(&routine.name, schema.version(), Arc::clone(&compiled));
@@ -253,14 +252,14 @@ impl Executor {
         Ok(compiled)
     }
 
-    /// A procedure that was compiled at this catalog version.
+    /// Returns the cached procedure that was compiled at this catalog version.
     pub fn known_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
         let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
         procedures.get(name, version).cloned()
     }
 
     fn parsed(&self, text: &str) -> Result<Arc<Parsed>> {
-        // The cache holds plain data: a thread that panicked with the lock left it whole.
+        // The cache holds plain data, so it is consistent even if a thread panicked while holding the lock.
         if let Some(known) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(text, 0) {
             return Ok(known.clone());
         }
@@ -273,12 +272,12 @@ impl Executor {
     }
 }
 
-/// Whether a statement that failed with this code did nothing and may soon find things different.
+/// Whether a statement that failed with this code had no effect and may succeed on a retry.
 fn may_pass(code: Code) -> bool {
     matches!(code, Code::WrongBucket | Code::BucketLocked | Code::NoMaster | Code::Unreachable | Code::SchemaChanged)
 }
 
-/// Whether the cause may be that this instance has not heard yet of a table, a column, a procedure or a right.
+/// Whether the cause may be that this instance has not yet applied a new table, column, procedure or privilege.
 pub(super) fn may_be_old_news(code: Code) -> bool {
     matches!(
         code,
@@ -286,7 +285,7 @@ pub(super) fn may_be_old_news(code: Code) -> bool {
     )
 }
 
-/// One execution.
+/// The state of one statement's execution.
 pub(super) struct Execution<'a> {
     pub(super) executor: &'a Executor,
     pub(super) cluster: &'a Arc<dyn Cluster>,
@@ -301,7 +300,7 @@ impl Execution<'_> {
         self.checked_statement(statement, &|_| Ok(())).await
     }
 
-    /// A statement that changes nothing unless `check` accepts the rows of its RETURNING.
+    /// Executes a statement, which changes nothing unless `check` accepts the rows of its RETURNING.
     pub(super) async fn checked_statement(&self, statement: &Statement, check: RowCheck<'_>) -> Result<Answer> {
         // A procedure's statements are admitted as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
@@ -312,7 +311,7 @@ impl Execution<'_> {
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if submit::submits(insert, &*self.cluster.schema()) => {
                 let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
-                answers.pop().ok_or_else(|| Error::internal("a statement has no answer"))
+                answers.pop().ok_or_else(|| Error::internal("a statement has no result"))
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 let Changed { count, returned } =
@@ -325,10 +324,10 @@ impl Execution<'_> {
             Statement::Call(call) => self.call(call).await,
             Statement::Do(block) => self.block(block).await,
             Statement::Transaction(statements) => {
-                // Nothing of it can be tried again unseen: names are looked up before anything is sent.
+                // Prevents the retry after an unknown name: a transaction resolves its names before it sends anything.
                 self.within.began_writing.store(true, Ordering::Relaxed);
                 match transaction::run(self, statements).await {
-                    // Nothing was done. A block may say more than a transaction, and answers as a procedure then.
+                    // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.
                     Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
                         match as_block(self.text) {
                             Some(block) => self.atomic_block(&block).await,
@@ -341,7 +340,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The query with values in place of parameters, queries in place of views, and numbers in place of `nextval`.
+    /// Returns the query with parameters substituted, views expanded and `nextval` calls evaluated.
     pub(super) async fn bound(&self, query: &Query) -> Result<Box<Query>> {
         let mut query = Box::new(query.clone());
         substitute(&mut query, self.params);
@@ -377,7 +376,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The query as EXPLAIN shows it; it takes no numbers.
+    /// Prepares a query for EXPLAIN, without consuming sequence values.
     fn explained(&self, query: &Query, schema: &dyn Schema) -> Result<Box<Query>> {
         let mut query = Box::new(query.clone());
         substitute(&mut query, self.params);
@@ -393,7 +392,7 @@ impl Execution<'_> {
             count += more;
             let too_large = |what: String| {
                 let error = Error::new(Code::LimitExceeded, format!("the result has more than {what}"));
-                Err(error.with_hint("ask for fewer rows with WHERE or LIMIT"))
+                Err(error.with_hint("select fewer rows with WHERE or LIMIT"))
             };
             if count > limits.result_rows_max {
                 return too_large(format!("{} rows", limits.result_rows_max));
@@ -405,7 +404,8 @@ impl Execution<'_> {
         Ok(Answer::Rows(RowSet { columns: stream.columns().to_vec(), rows, count }))
     }
 
-    /// What a statement does where, a line a row. A change is explained by the query that finds its rows.
+    /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its
+    /// rows.
     pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<Answer> {
         let schema = self.cluster.schema();
         let mut lines = Vec::new();
@@ -419,7 +419,8 @@ impl Execution<'_> {
         let query = match statement {
             Statement::Query(query) => Some(self.explained(query, &*schema)?),
             _ if analyze => {
-                let message = format!("EXPLAIN ANALYZE would run the {}: it explains SELECT only", statement.kind());
+                let message =
+                    format!("EXPLAIN ANALYZE would run the {}: only SELECT can be analyzed", statement.kind());
                 return Err(Error::new(Code::Unsupported, message).with_hint("leave ANALYZE out"));
             }
             Statement::Insert(insert) => {
@@ -468,7 +469,7 @@ impl Execution<'_> {
     }
 }
 
-/// What EXPLAIN answers.
+/// Builds the result of EXPLAIN from its lines.
 pub(super) fn plan_rows(lines: &[String]) -> Answer {
     let mut rows = Vec::new();
     for line in lines {

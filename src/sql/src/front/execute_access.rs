@@ -1,4 +1,4 @@
-//! Changes of users, roles and rights on a worker thread.
+//! Executes changes of users, roles and privileges on a worker thread.
 
 use crate::cluster::Schema;
 use crate::front::asker::ASKER;
@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use wire::verifier;
 
-/// A longer password is a mistake.
+/// The maximum length of a password. A longer one is assumed to be a mistake.
 const PASSWORD_BYTES_MAX: usize = 1024;
 
 impl Execution<'_> {
     pub(super) async fn access(&self, statement: &AccessStatement) -> Result<Answer> {
         let mut change = statement.change.clone();
-        let asker = self.cluster.user();
-        change.names_mut().into_iter().filter(|name| *name == ASKER).for_each(|name| name.clone_from(&asker));
+        let caller = self.cluster.user();
+        change.names_mut().into_iter().filter(|name| *name == ASKER).for_each(|name| name.clone_from(&caller));
         if let Some(password) = &statement.password {
             let made = self.verifier(password)?;
             match &mut change {
@@ -31,7 +31,7 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         statement.routines.iter().try_for_each(|routine| routine.check(&*schema))?;
         if let (Some(cascade), AccessChange::RevokeAll { from }) = (statement.drops_owned, &change) {
-            // Nothing is dropped if the second half would be refused.
+            // Check first, so that nothing is dropped if the revocation would be rejected.
             schema.check_access_change(&change)?;
             self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
         }
@@ -46,7 +46,7 @@ impl Execution<'_> {
         let text = match password.parameter.map(|at| self.params.get(at)) {
             None => password.text.as_str(),
             Some(Some(Value::Text(text))) => text,
-            Some(_) => return invalid("a password is a text".into()),
+            Some(_) => return invalid("a password must be a string".into()),
         };
         let mut made = match verifier::ready_made(text)? {
             Some(made) => made,
@@ -57,7 +57,7 @@ impl Execution<'_> {
                         Code::InvalidStatement,
                         format!("the password is shorter than {chars_min} characters"),
                     );
-                    return Err(error.with_hint("the setting password_length_min says how long one has to be"));
+                    return Err(error.with_hint("the setting password_length_min defines the minimum length"));
                 }
                 if text.len() > PASSWORD_BYTES_MAX {
                     return invalid(format!("the password is longer than {PASSWORD_BYTES_MAX} bytes"));
@@ -72,7 +72,7 @@ impl Execution<'_> {
     }
 }
 
-/// The drops of all that these roles own, each before the objects that it depends on.
+/// Returns DROP actions for everything that these roles own, with dependent objects first.
 fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
     let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
     let name = |text: String| Name { text, at: None };
@@ -89,7 +89,7 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
         }
     }
     let mut drops = Vec::new();
-    // Views never read one another in a circle, so each round takes some.
+    // Views have no cyclic dependencies, so each round removes at least one.
     while !views.is_empty() {
         let read: BTreeSet<String> =
             views.iter().filter_map(|view| schema.view(view)).flat_map(|view| view.uses.clone()).collect();

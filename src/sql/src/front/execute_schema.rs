@@ -1,4 +1,4 @@
-//! Schema statements on a worker thread: those that are one change of the schema, and those that take several steps.
+//! Executes DDL statements on a worker thread, as one schema change, as a batch, or in several steps.
 
 use crate::cluster::Cluster;
 use crate::front::change::quoted;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 impl Execution<'_> {
-    /// Carries out the changes of a text, all or none.
+    /// Applies all schema changes of the SQL text atomically.
     pub(super) async fn schema(&self, schema: &SchemaStatement) -> Result<Answer> {
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
@@ -36,7 +36,7 @@ impl Execution<'_> {
         Ok(Answer::Count(0))
     }
 
-    /// Drops objects: as one batch where it can hold them, otherwise one by one after all of them were tried.
+    /// Drops objects in one batch if they fit, otherwise one by one after a dry run of all of them.
     pub(super) async fn drop_all(&self, drops: &[SchemaAction]) -> Result<()> {
         match self.cluster.schema().takes_batches() && drops.len() <= BATCH_CHANGES_MAX {
             true => self.together(drops, self.deadline).await,
@@ -44,12 +44,12 @@ impl Execution<'_> {
         }
     }
 
-    /// Carries out actions as one batch.
+    /// Applies actions as one batch.
     async fn together(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
         let Some(batch) = self.drafted(actions, deadline).await? else { return Ok(()) };
         self.within.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_schema(batch, deadline).await.map_err(|error| match error.code {
-            // The draft took these names, so the schema is another by now: IF EXISTS has to look again.
+            // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.
             code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_old_news(code) => {
                 Error { code: Code::SchemaChanged, ..error }
             }
@@ -68,7 +68,7 @@ impl Execution<'_> {
             schemas.push(cluster.schema());
             if matches!(action, SchemaAction::CreateTableAs { with_data: true, .. }) {
                 let message = "CREATE TABLE AS writes rows, which is not supported together with other schema changes";
-                return Err(Error::new(Code::Unsupported, message).with_hint("send it by itself, or say WITH NO DATA"));
+                return Err(Error::new(Code::Unsupported, message).with_hint("send it separately, or use WITH NO DATA"));
             }
             if let SchemaAction::AlterTable { alteration, .. } = action
                 && let AlterDraft::SetType { actions_before, .. } = **alteration
@@ -82,14 +82,15 @@ impl Execution<'_> {
         Ok(draft.batch())
     }
 
-    /// DROP of several things without a batch.
+    /// Drops several objects one by one, after a dry run.
     async fn singly(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
         self.drafted(drops, deadline).await?;
         for (done, action) in drops.iter().enumerate() {
             match self.change(action, None, deadline).await {
                 Err(error) if done > 0 => {
-                    let message = format!("{done} of {} changes are made, then: {}", drops.len(), error.message);
-                    // The error is no longer one that can be tried again as if nothing had happened.
+                    let message =
+                        format!("{done} of {} changes were applied before this error: {}", drops.len(), error.message);
+                    // Some changes were applied, so the error must not be retryable.
                     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
                     return Err(Error { code, message, ..error });
                 }
@@ -99,7 +100,7 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// Carries out one action; returns how many rows were written.
+    /// Executes one action; returns the number of rows written.
     async fn action(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
         match action {
             SchemaAction::CreateTableAs { .. } => self.create_table_as(action, deadline).await,
@@ -132,7 +133,7 @@ impl Execution<'_> {
         Ok(0)
     }
 
-    /// What CREATE VIEW makes. The engine is asked for the columns, and plans the query without reading anything.
+    /// Builds the definition for CREATE VIEW. The engine plans the query to find its columns, without reading any rows.
     async fn view(&self, action: &SchemaAction) -> Result<Option<View>> {
         let SchemaAction::CreateView { name, columns, query, replace } = action else { return Ok(None) };
         if !self.params.is_empty() {
@@ -153,7 +154,7 @@ impl Execution<'_> {
         Ok(Some(view))
     }
 
-    /// A view that other views read keeps the types of its columns when it is replaced. The catalog checks their names.
+    /// Checks that replacing a view that other views read keeps its column types. The catalog checks the column names.
     ///
     /// Errors: `InUse`.
     async fn check_types_stay(&self, view: &View, columns: &[ResultColumn]) -> Result<()> {
@@ -185,8 +186,8 @@ impl Execution<'_> {
         Err(Error::new(Code::InUse, message).with_hint("CAST it to its present type, or drop the other views first"))
     }
 
-    /// A column that is NOT NULL and has no value for rows: there may be none. It is added as one that can be NULL, and then made
-    /// NOT NULL, which looks at the rows once more.
+    /// Adds a NOT NULL column without a default, which requires an empty table. The column is added as nullable and
+    /// then set NOT NULL, which checks the rows again.
     async fn add_not_null(
         &self,
         action: &SchemaAction,
@@ -194,13 +195,12 @@ impl Execution<'_> {
         column: &Column,
         deadline: Instant,
     ) -> Result<u64> {
-        // Others must not learn whether there are rows.
+        // Only the owner may learn whether the table has rows.
         self.cluster.schema().require_ownership(&Target::Table(table.text.clone()))?;
         let known = self.cluster.schema().table(&table.text);
         let is_new = known.is_some_and(|known| known.column_position(&column.name).is_none());
         if is_new && self.has_rows(&table.text).await? {
-            let message =
-                format!("column \"{}\" is NOT NULL and has no default for the rows that are there", column.name);
+            let message = format!("column \"{}\" is NOT NULL and has no default for the existing rows", column.name);
             return Err(Error::new(Code::NullViolation, message).with_hint("give it a DEFAULT"));
         }
         let altered = |alteration| match action.clone() {
@@ -238,10 +238,11 @@ impl Execution<'_> {
         Ok(false)
     }
 
-    /// CREATE TABLE of the query's columns, and an INSERT of its rows. Without these the table goes again.
+    /// Creates a table with the query's columns and inserts the query's rows. Drops the table again if the insert
+    /// fails.
     async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
         let SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data } = action else {
-            return Err(Error::internal("no CREATE TABLE AS"));
+            return Err(Error::internal("the action is not CREATE TABLE AS"));
         };
         if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
             return Ok(0);
@@ -251,7 +252,7 @@ impl Execution<'_> {
         let found = stream.columns().iter().map(|column| column.name.as_str()).zip(stream.stored_types());
         let definition = definition(name, columns, found.collect(), clauses)?;
         let Statement::Schema(created) = parse(&definition)?.statement else {
-            return Err(Error::internal("a definition is none"));
+            return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
         };
         for action in &created.actions {
             self.change(action, None, deadline).await?;
@@ -288,7 +289,7 @@ fn has_no_value(column: &Column) -> bool {
 fn query_of(text: &str) -> Result<Box<Query>> {
     match parse(text)?.statement {
         Statement::Query(query) => Ok(query),
-        other => Err(Error::internal(format!("a query is {}", other.kind()))),
+        other => Err(Error::internal(format!("expected a query, found {}", other.kind()))),
     }
 }
 
@@ -297,7 +298,7 @@ fn query_of(text: &str) -> Result<Box<Query>> {
 /// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
 fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
     if names.len() > found.len() {
-        let message = format!("the query has {} columns, {} are named", found.len(), names.len());
+        let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {

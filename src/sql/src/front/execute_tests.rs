@@ -1,4 +1,4 @@
-//! What the executor asks of the engine and of the cluster, with an engine that answers from a script.
+//! Tests of the executor's calls to the engine and the cluster, using a mock engine with scripted results.
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::execute::{Answer, Executor, Limits, Within};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 type Rows = Vec<Vec<Value>>;
 
-/// Keeps the queries that it is asked and answers them in turn.
+/// A mock engine that records its queries and returns the scripted results in order.
 #[derive(Default)]
 struct Script {
     asked: Mutex<Vec<String>>,
@@ -158,7 +158,7 @@ fn rows_that_do_not_fit_are_refused_before_anything_is_written() {
 }
 
 #[test]
-fn changes_read_what_they_check() {
+fn update_and_delete_select_the_old_values_that_they_check() {
     let session = Session::new();
     session.ok("INSERT INTO t VALUES (1, 'a', 10)");
     session.answer(vec![vec![Value::Integer(1), Value::Integer(10), Value::Integer(11), Value::Text("x".into())]]);
@@ -174,7 +174,7 @@ fn changes_read_what_they_check() {
 }
 
 #[test]
-fn a_row_that_changed_meanwhile_makes_the_statement_look_again() {
+fn a_concurrent_row_change_causes_a_retry() {
     let session = Session::new();
     session.ok("INSERT INTO t VALUES (1, 'a', 10)");
     // The first result is outdated by the time of the write.
@@ -190,7 +190,7 @@ fn a_row_that_changed_meanwhile_makes_the_statement_look_again() {
 }
 
 #[test]
-fn large_changes_are_written_in_batches_and_say_how_far_they_came() {
+fn large_changes_are_written_in_batches_and_errors_report_the_progress() {
     let mut limits = Limits::default();
     limits.change.batch_rows_max = 2;
     limits.change.rows_max = 6;
@@ -208,7 +208,7 @@ fn large_changes_are_written_in_batches_and_say_how_far_they_came() {
 }
 
 #[test]
-fn results_are_bounded_and_names_are_looked_up_twice() {
+fn results_are_limited_and_unknown_names_are_retried_once() {
     let session = Session::with(Limits { result_rows_max: 2, ..Limits::default() });
     session.answer(vec![integers(&[1]), integers(&[2]), integers(&[3])]);
     assert_eq!(session.fails("SELECT a FROM u").code, Code::LimitExceeded);
@@ -221,7 +221,7 @@ fn results_are_bounded_and_names_are_looked_up_twice() {
 }
 
 #[test]
-fn what_did_nothing_is_begun_again_until_the_deadline() {
+fn transient_errors_are_retried_until_the_deadline() {
     let session = Session::new();
     for code in [Code::WrongBucket, Code::BucketLocked, Code::NoMaster, Code::Unreachable, Code::SchemaChanged] {
         session.fail(code);
@@ -242,7 +242,7 @@ fn what_did_nothing_is_begun_again_until_the_deadline() {
 }
 
 #[test]
-fn schema_statements_heed_if_exists() {
+fn schema_statements_honour_if_exists() {
     let session = Session::new();
     assert_eq!(session.fails("CREATE TABLE t (a INT PRIMARY KEY)").code, Code::AlreadyExists);
     session.ok("CREATE TABLE IF NOT EXISTS t (a INT PRIMARY KEY)");
@@ -263,7 +263,7 @@ fn schema_statements_heed_if_exists() {
 }
 
 #[test]
-fn explain_says_which_way_a_statement_goes() {
+fn explain_shows_the_execution_path() {
     let session = Session::new();
     let lines = |text: &str| {
         let Answer::Rows(set) = session.ok(text) else { panic!() };
@@ -278,7 +278,7 @@ fn explain_says_which_way_a_statement_goes() {
 }
 
 #[test]
-fn answers_are_messagepack() {
+fn results_are_encoded_as_messagepack() {
     let session = Session::new();
     session.answer(vec![integers(&[7])]);
     let mut out = Vec::new();
@@ -297,7 +297,7 @@ fn executions_may_move_between_threads() {
 }
 
 #[test]
-fn a_long_view_is_not_read_any_number_of_times() {
+fn the_total_size_of_expanded_views_is_limited() {
     let session = Session::new();
     let text = format!("SELECT '{}' AS x", "x".repeat(1_000_000));
     let view = View {

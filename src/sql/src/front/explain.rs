@@ -1,4 +1,5 @@
-//! What EXPLAIN says of a change before its query's plan: where it writes, and what is all or nothing.
+//! The lines that EXPLAIN prints before the query plan of a DML statement: where it writes, and how atomic the write
+//! is.
 
 use crate::cluster::Schema;
 use crate::syntax::fold;
@@ -7,7 +8,7 @@ use model::{Distribution, Durability, ReplicasetName, Table, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::BTreeSet;
 
-/// The sentence on atomicity, for a change of rows that may be on these replicasets.
+/// Describes the atomicity of a write to these replicasets.
 pub(super) fn writes_to(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -> String {
     if table.is_global() {
         return "  writes through the Raft log: all or nothing in the whole cluster".into();
@@ -25,7 +26,7 @@ pub(super) fn writes_to(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -
     }
 }
 
-/// What is worth knowing of a table's durability.
+/// Returns a note on the table's durability; empty for the default.
 fn waits(durability: Durability) -> &'static str {
     match durability {
         Durability::Replicated => "",
@@ -38,7 +39,7 @@ pub(super) fn all_owners(table: &Table, schema: &dyn Schema) -> BTreeSet<Replica
     schema.owners(table).into_iter().map(|range| range.replicaset).collect()
 }
 
-/// The replicaset that owns the bucket of these values of the sharding key; None when that can not be said.
+/// The replicaset that owns the bucket of this sharding key; None when it cannot be determined.
 fn owner(table: &Table, key: &[Value], schema: &dyn Schema) -> Option<ReplicasetName> {
     let Distribution::Sharded { tier, .. } = &table.distribution else { return None };
     let bucket = sharding::bucket_of_key(table, schema.bucket_count(tier)?, &key.iter().collect::<Vec<_>>()).ok()?;
@@ -46,7 +47,7 @@ fn owner(table: &Table, key: &[Value], schema: &dyn Schema) -> Option<Replicaset
     Some(range.replicaset)
 }
 
-/// Where rows with constants go; `columns` are those that the values fill.
+/// The replicasets that constant rows are written to; `columns` are the columns that the values fill.
 pub(super) fn owners_of_rows(
     table: &Table,
     columns: &[usize],
@@ -67,14 +68,14 @@ pub(super) fn owners_of_rows(
             Some(owner) => {
                 owners.insert(owner);
             }
-            // A number that is not known yet may lead anywhere.
+            // A generated value is not known yet, so any replicaset is possible.
             None => return all_owners(table, schema),
         }
     }
     owners
 }
 
-/// Where the rows are that a condition takes: on one replicaset when it fixes the sharding key by equality with literals.
+/// The replicasets that may hold rows matching a condition: only one if it equates the sharding key with literals.
 pub(super) fn owners_of_condition(
     table: &Table,
     qualifier: &str,

@@ -1,4 +1,5 @@
-//! `GENERATED ... AS IDENTITY (START WITH 10 INCREMENT BY 5)`: SQL has these options in any order, and the parser in one.
+//! Reorders the options in `GENERATED ... AS IDENTITY (START WITH 10 INCREMENT BY 5)`. SQL allows any order, but the
+//! parser accepts only one.
 
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

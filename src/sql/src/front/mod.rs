@@ -1,9 +1,9 @@
-//! The front half of the `sql` crate: from a text to what it asks for.
+//! The SQL front end: parses statements, checks privileges and drives their execution.
 //!
-//! In: a statement's text, its parameters, a version of the schema. Out: for statements on a key or a few a
-//! `PointPlan`, which the router carries out on the tx thread; for schema changes a `SchemaChange`; for everything else
-//! a query without placeholders for the engine, and the row changes that follow from its result. Nothing here knows the
-//! query engine but `bridge`, which calls it.
+//! Its inputs are SQL text, parameters and one version of the schema. A statement on one or a few keys becomes a
+//! `PointPlan`, which the router executes on the tx thread. DDL becomes a `SchemaChange`. Everything else becomes a
+//! query without placeholders for the engine, plus the row changes computed from its result. Only `bridge` imports the
+//! engine.
 
 mod access;
 mod asker;

@@ -1,5 +1,5 @@
-//! `make_interval(days => 10)`: the parser is shown the arguments in their positions, as our dialect has none with
-//! names.
+//! Rewrites the named arguments in `make_interval(days => 10)` as positional ones, because the dialect has no named
+//! arguments.
 
 use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,12 +7,12 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 /// The arguments in their order.
 const PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 
-/// Puts named arguments into their positions, and 0 where others are before them.
+/// Moves named arguments to their positions, and fills the skipped positions with 0.
 pub fn place_arguments(tokens: &mut Vec<TokenWithSpan>) {
     let begins = |at: &usize| word_is(tokens.get(*at), "make_interval") && tokens[at + 1].token == Token::LParen;
     let calls: Vec<usize> = (0..tokens.len().saturating_sub(1)).filter(begins).collect();
     let (mut changed, mut copied) = (Vec::new(), 0);
-    // Those within the arguments of another one are left to the parser.
+    // Calls nested in the arguments of another call are left to the parser.
     for first in calls.into_iter().map(|at| at + 2) {
         if first < copied {
             continue;
@@ -30,7 +30,7 @@ pub fn place_arguments(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// How many tokens there are before the parenthesis is closed.
+/// The number of tokens before the closing parenthesis.
 fn length(tokens: &[TokenWithSpan]) -> usize {
     let mut depth = 0;
     let is_end = |token: &TokenWithSpan| {
@@ -44,7 +44,7 @@ fn length(tokens: &[TokenWithSpan]) -> usize {
     tokens.iter().position(is_end).unwrap_or(tokens.len())
 }
 
-/// The arguments in their positions; None where none has a name, or one has a name that does not exist.
+/// Returns the arguments in positional order; None when they are not named, or a name is unknown.
 fn placed(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
     let is_named = |token: &TokenWithSpan| matches!(token.token, Token::RArrow | Token::Assignment);
     let span = tokens.get(1).filter(|token| is_named(token))?.span;
@@ -75,12 +75,12 @@ mod tests {
     use crate::front::parse;
 
     #[test]
-    fn arguments_with_names_have_their_places() {
+    fn named_arguments_become_positional() {
         let query = |call: &str| parse(&format!("SELECT now() - {call}")).map(|parsed| parsed.statement);
         let wanted = query("make_interval(0, 0, 0, least(a, 3), 0, 5)").unwrap();
         assert_eq!(query("make_interval(mins => 5, days => least(a, 3))").unwrap(), wanted);
         assert_eq!(query("make_interval(days := least(a, 3), mins := 5)").unwrap(), wanted);
-        // The planner knows no names.
+        // An unknown name is left as it is.
         assert!(format!("{:?}", query("make_interval(moons => 5)")).contains("moons"));
     }
 }

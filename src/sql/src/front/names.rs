@@ -1,4 +1,4 @@
-//! Names of a statement looked up in the schema, with the nearest name as a hint and the place in the text.
+//! Looks up a statement's names in the schema. Errors give the position in the SQL text and suggest the closest name.
 
 use crate::cluster::{INFORMATION_SCHEMA, Schema, WHOLE_TABLE};
 use crate::syntax::position::error_at;
@@ -15,7 +15,7 @@ pub enum Relation {
     Unqualified(Name),
     /// A table, a view or a system table.
     Public(Name),
-    /// A table with its hidden columns. Only our own queries have it: the parser refuses it.
+    /// A table with its hidden columns. Only internal queries use it: the parser rejects it.
     Whole(Name),
     /// A view of `information_schema`, which every user may read.
     Information,
@@ -44,7 +44,7 @@ pub(super) fn in_no_schema(name: &ObjectName) -> Error {
         .with_hint("there are no schemas: write the name of the table alone")
 }
 
-/// A schema and the text whose names are looked up in it.
+/// Resolves names in a schema. `text` is the statement, for error positions.
 #[derive(Clone, Copy)]
 pub struct Names<'a> {
     pub schema: &'a dyn Schema,
@@ -57,15 +57,15 @@ impl Names<'_> {
         self.schema.table(&name.text).filter(|table| !table.is_internal()).ok_or_else(|| {
             if name.text == model::table::TASKS {
                 let error = error_at(Code::InvalidStatement, "tasks can only be inserted and read", self.text, name.at);
-                return error.with_hint("picodata.task has cancel and retry");
+                return error.with_hint("use picodata.task.cancel or picodata.task.retry");
             }
             if self.schema.view(&name.text).is_some() {
-                let what = format!("\"{}\" is a view: only tables can be changed", name.text);
-                return error_at(Code::InvalidStatement, what, self.text, name.at);
+                let message = format!("\"{}\" is a view: only tables can be changed", name.text);
+                return error_at(Code::InvalidStatement, message, self.text, name.at);
             }
             if self.schema.system_columns(PUBLIC, &name.text).is_some() {
-                let what = format!("\"{}\" shows what the cluster knows: it can only be read", name.text);
-                return error_at(Code::InvalidStatement, what, self.text, name.at);
+                let message = format!("\"{}\" is a system table: it can only be read", name.text);
+                return error_at(Code::InvalidStatement, message, self.text, name.at);
             }
             let error =
                 error_at(Code::NoSuchTable, format!("table \"{}\" does not exist", name.text), self.text, name.at);
@@ -79,15 +79,15 @@ impl Names<'_> {
         if self.schema.view(&name.text).is_some() {
             return Ok(());
         }
-        let what = format!("view \"{}\" does not exist", name.text);
-        Err(error_at(Code::NoSuchTable, what, self.text, name.at))
+        let message = format!("view \"{}\" does not exist", name.text);
+        Err(error_at(Code::NoSuchTable, message, self.text, name.at))
     }
 
     /// Errors: `NoSuchColumn`.
     pub fn column(&self, table: &Table, name: &Name) -> Result<usize> {
         table.column_position(&name.text).ok_or_else(|| {
-            let what = format!("table \"{}\" has no column \"{}\"", table.name, name.text);
-            let error = error_at(Code::NoSuchColumn, what, self.text, name.at);
+            let message = format!("table \"{}\" has no column \"{}\"", table.name, name.text);
+            let error = error_at(Code::NoSuchColumn, message, self.text, name.at);
             self.hint(error, &name.text, table.visible().map(|at| table.columns[at].name.as_str()))
         })
     }
@@ -100,8 +100,8 @@ impl Names<'_> {
         for name in names {
             let position = self.column(table, name)?;
             if positions.contains(&position) {
-                let what = format!("column \"{}\" is named twice", name.text);
-                return Err(error_at(Code::InvalidStatement, what, self.text, name.at));
+                let message = format!("column \"{}\" is named twice", name.text);
+                return Err(error_at(Code::InvalidStatement, message, self.text, name.at));
             }
             positions.push(position);
         }
@@ -117,9 +117,9 @@ impl Names<'_> {
         match (with_index.next(), with_index.next()) {
             (Some(table), None) => Ok(table),
             (Some(_), Some(_)) => {
-                let what = format!("several tables have an index \"{}\"", index.text);
-                Err(error_at(Code::InvalidStatement, what, self.text, index.at)
-                    .with_hint("say which: DROP INDEX name ON table"))
+                let message = format!("several tables have an index \"{}\"", index.text);
+                Err(error_at(Code::InvalidStatement, message, self.text, index.at)
+                    .with_hint("name the table: DROP INDEX name ON table"))
             }
             (None, _) => Err(self.no_index(index, "")),
         }

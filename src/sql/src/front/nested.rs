@@ -1,16 +1,16 @@
-//! Parentheses that a text may leave out, and that the parser needs.
+//! Inserts parentheses that SQL allows to be omitted but the parser requires.
 //!
 //! | as written                     | as parsed                                     |
 //! |--------------------------------|-----------------------------------------------|
 //! | `a JOIN b JOIN c ON p ON q`    | `a JOIN (b JOIN c ON p) ON q`                 |
 //! | `(VALUES (1))` as a value      | `(SELECT * FROM (VALUES (1)))`                |
 //!
-//! Works on tokens, before the scan judges them, so that what is put in counts like what was written.
+//! This runs on tokens before the scan checks them, so inserted tokens count toward the limits.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
-/// Puts the missing parentheses in.
+/// Inserts the missing parentheses.
 pub fn complete(tokens: &mut Vec<TokenWithSpan>) {
     if !tokens.iter().any(|token| matches!(keyword(token), Keyword::JOIN | Keyword::VALUES)) {
         return;
@@ -20,21 +20,21 @@ pub fn complete(tokens: &mut Vec<TokenWithSpan>) {
 
 /// A JOIN that still waits for its ON or USING.
 struct Open {
-    /// The position behind the JOIN.
+    /// The position after the JOIN.
     at: usize,
-    /// Whether another join follows before that, which is part of its right side.
+    /// Whether another join comes before the ON or USING, and so belongs to this join's right side.
     is_nest: bool,
 }
 
-/// What is known of one depth of parentheses.
+/// The state at one depth of parentheses.
 #[derive(Default)]
 struct Level {
     joins: Vec<Open>,
-    /// Whether one more parenthesis was put in where this one opens.
+    /// Whether an extra parenthesis was inserted where this one opens.
     is_values: bool,
 }
 
-/// Tokens, each with the position that it belongs before, in the order of the positions.
+/// Tokens to insert, each with the position to insert it before, sorted by position.
 pub struct Missing(pub Vec<(usize, Token)>);
 
 impl Missing {
@@ -104,8 +104,8 @@ fn keyword(token: &TokenWithSpan) -> Keyword {
     }
 }
 
-/// Whether the parenthesis at `at` is that of VALUES where the parser takes the word for a function: anywhere but where only a
-/// query can stand.
+/// Whether the parenthesis at `at` opens a VALUES that the parser would mistake for a function call. It does so
+/// everywhere except where only a query is allowed.
 fn is_values(tokens: &[TokenWithSpan], at: usize) -> bool {
     use Keyword as K;
     let Some(before) = at.checked_sub(1).map(|before| &tokens[before]) else { return false };
@@ -129,7 +129,7 @@ fn is_values(tokens: &[TokenWithSpan], at: usize) -> bool {
     !is_query && tokens.get(at + 1).is_some_and(|next| keyword(next) == K::VALUES)
 }
 
-/// Whether the JOIN at `at` wants ON or USING: those that are CROSS or NATURAL do not.
+/// Whether the JOIN at `at` needs ON or USING; CROSS and NATURAL joins do not.
 fn has_condition(tokens: &[TokenWithSpan], at: usize) -> bool {
     let kind = |token: &&TokenWithSpan| {
         use Keyword as K;
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_stand_for_a_value_become_a_query() {
+    fn values_in_an_expression_becomes_a_subquery() {
         assert_eq!(completed("a < ANY ( VALUES ( 1 ) )"), "a < ANY ( SELECT * FROM ( VALUES ( 1 ) ) )");
         assert_eq!(completed("SELECT ( VALUES ( 1 ) ) + 1"), "SELECT ( SELECT * FROM ( VALUES ( 1 ) ) ) + 1");
         for text in [

@@ -1,7 +1,7 @@
-//! `nextval('sequence')` in a statement: each becomes the number that it stands for before the engine sees it.
+//! Replaces each `nextval('sequence')` in a statement with the sequence's next value before the engine sees it.
 //!
-//! So it can stand where an expression is computed once: in VALUES, in SET of no table, in a SELECT without FROM. Where
-//! each row would need another number it is refused; a column's default is the way there.
+//! So `nextval` is allowed only where an expression is evaluated once, such as in VALUES or a SELECT without FROM. It
+//! is rejected where each row would need its own value; a column default serves that purpose.
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::ddl_column::nextval_of;
@@ -15,10 +15,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Puts numbers in place of all `nextval` of a query.
+/// Replaces every `nextval` in a query with a newly allocated value.
 ///
-/// Errors: `NoSuchTable` for a sequence that is not there, `Unsupported` where it is computed for rows, and those of
-/// `Cluster::numbers`.
+/// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where it would be evaluated per row, and those of
+/// `Cluster::next_sequence_values`.
 pub(super) async fn settle(
     query: &mut Query,
     schema: &dyn Schema,
@@ -35,8 +35,8 @@ pub(super) async fn settle(
     let mut numbers = VecDeque::with_capacity(found.len());
     for Call { sequence: name, in_function } in found {
         let sequence = schema.sequence(&name).ok_or_else(|| no_such_sequence(&name, schema))?;
-        // Its name may have been a parameter, which the statement's rights do not tell of. A function's rights, which
-        // may be its owner's, were judged with the statement's.
+        // The name may have been a parameter, which the statement's privilege check did not see. A function's
+        // privileges, which may be its owner's, were checked with the statement's.
         if !in_function {
             cluster.judge(&[Need { on: Target::Sequence(name), rights: Rights::USAGE }])?;
         }
@@ -45,9 +45,9 @@ pub(super) async fn settle(
     walk::change(query, &mut Filler(numbers))
 }
 
-/// Puts 1 in place of all `nextval` in a query that is only planned.
+/// Replaces every `nextval` with 1, in a query that is only planned.
 ///
-/// Errors: `NoSuchTable` and `Unsupported`, as `settle`.
+/// Errors: `NoSuchTable` and `Unsupported`, as for `evaluate_nextval`.
 pub(super) fn assume(query: &mut Query, schema: &dyn Schema) -> Result<()> {
     let number = |call: Call| match schema.sequence(&call.sequence) {
         Some(_) => Ok(1),
@@ -59,7 +59,7 @@ pub(super) fn assume(query: &mut Query, schema: &dyn Schema) -> Result<()> {
 
 fn for_each_row() -> Error {
     Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
-        .with_hint("make it the DEFAULT of a column, or take the numbers in VALUES or a SELECT without FROM")
+        .with_hint("make it the DEFAULT of a column, or call it in VALUES or a SELECT without FROM")
 }
 
 fn no_such_sequence(name: &str, schema: &dyn Schema) -> Error {
@@ -90,7 +90,7 @@ struct Call {
 /// Finds the calls, in the order of the walk.
 struct Finder {
     found: Vec<Call>,
-    /// For each query around the place: whether it is part of a function, and whether it is computed once.
+    /// For each enclosing query: whether it is part of a function, and whether it is evaluated once.
     around: Vec<(bool, bool)>,
     /// Whether the next query is a function's.
     is_function_next: bool,
@@ -130,7 +130,7 @@ impl walk::Read for Finder {
     }
 }
 
-/// Numbers for these sequences, in the same order.
+/// Replaces the `nextval` calls with these values, in the order in which `Finder` found them.
 struct Filler(VecDeque<i64>);
 
 impl walk::Change for Filler {

@@ -1,4 +1,4 @@
-//! Parameters in the parser's tree: each placeholder gives way to its value, of exactly the value's type.
+//! Replaces each placeholder in a syntax tree with a literal that has exactly the type of the parameter's value.
 
 use crate::syntax::UNNAMED;
 use crate::syntax::literal::{expression, expression_not_ordinal};
@@ -15,7 +15,7 @@ pub fn wrong_count(wanted: usize, given: usize) -> Error {
 /// Replaces all placeholders of a query or an expression. The caller has checked that there are enough values.
 pub fn substitute(tree: &mut impl walk::Tree, params: &[Value]) {
     if !params.is_empty() {
-        // The substitution refuses nothing.
+        // The substitution never fails.
         let _ = walk::change(tree, &mut Substitution { params });
     }
 }
@@ -35,7 +35,7 @@ impl Substitution<'_> {
         self.params.get(number.checked_sub(1)?)
     }
 
-    /// `ORDER BY ?` is by a constant, whatever number it is, and not by an output column.
+    /// `ORDER BY ?` sorts by a constant even if it is an integer, and not by an output column.
     fn not_ordinal(&self, expr: &mut Expr) {
         if let Some(value) = self.value(expr) {
             *expr = expression_not_ordinal(value);
@@ -54,7 +54,7 @@ impl walk::Change for Substitution<'_> {
     }
 
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
-        // A column that shows a parameter is not called after its value, nor after the value's type.
+        // The output column of a parameter must not be named after its value or type.
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(expr) = item
                 && self.value(expr).is_some()
@@ -75,7 +75,7 @@ impl walk::Change for Substitution<'_> {
         Ok(())
     }
 
-    /// The parser has plain values in some places, as behind ESCAPE.
+    /// Some clauses, such as ESCAPE, hold a plain value and not an expression.
     fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
         if let Some(Expr::Value(given)) = self.value_of(value).map(expression) {
             *value = given;
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_may_stand_where_only_values_do() {
+    fn a_placeholder_is_allowed_after_escape() {
         let Statement::Query(mut query) = parse("SELECT a LIKE ? ESCAPE ? FROM t").unwrap().statement else { panic!() };
         substitute(&mut query, &[Value::Text("50#%".into()), Value::Text("#".into())]);
         assert_eq!(query.to_string(), "SELECT a LIKE '50#%' ESCAPE '#' FROM t");

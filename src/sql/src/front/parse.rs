@@ -1,8 +1,8 @@
-//! From a text to a `Statement`.
+//! Parses SQL text into a `Statement`.
 //!
-//! The scan judges the text first; then the parser's own tree is taken over clause by clause. A clause that we do not
-//! carry out is refused by name, never dropped. Parsing recurses: a text that is not `simple` belongs on a worker
-//! thread.
+//! `scan` first checks the text against the limits; then sqlparser's tree is converted clause by clause. An unsupported
+//! clause is rejected with an error that names it, and is never ignored. Parsing is recursive, so a statement that is
+//! not `simple` must be parsed on a worker thread.
 
 use crate::front::access::access_statement;
 use crate::front::asker;
@@ -31,31 +31,31 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::sync::Arc;
 
-/// Levels that the parser may recurse: about 20 nested queries or 45 nested parentheses. Higher values let hostile
-/// texts take exponential time, as the parser tries some constructs in more than one way.
+/// The parser's recursion limit: about 20 nested queries or 45 nested parentheses. A higher limit would let hostile
+/// statements take exponential time, because the parser tries some constructs in more than one way.
 const RECURSION_MAX: usize = 50;
-/// Levels that the parser may recurse in simple texts, which a fiber may parse.
+/// The recursion limit for simple statements, which may be parsed on a fiber's small stack.
 const RECURSION_SIMPLE_MAX: usize = 12;
 
 /// A parsed statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parsed {
     pub statement: Statement,
-    /// How many parameters it takes. In the tree they are all placeholders `$1`, `$2`, ...
+    /// The number of parameters. In the tree they are all placeholders `$1`, `$2`, ...
     pub params_count: usize,
-    /// Whether the placeholder behind the last parameter stands for the name of the user who asks.
+    /// Whether the placeholder after the last parameter stands for CURRENT_USER.
     pub names_asker: bool,
 }
 
-/// Parses a text of one statement.
+/// Parses the SQL text of one statement.
 ///
-/// Errors: `Syntax` with the place, `LimitExceeded` for what is too long or too deep, `Unsupported` for clauses and
-/// statements that we know but do not have, `InvalidStatement` for definitions without a meaning.
+/// Errors: `Syntax` with the position, `LimitExceeded` for a statement that is too long or too deep, `Unsupported` for
+/// known but unimplemented clauses and statements, `InvalidStatement` for invalid definitions.
 pub fn parse(text: &str) -> Result<Parsed> {
     parse_with(text, &TextLimits::default())
 }
 
-/// `parse` with limits of one's own.
+/// Like `parse`, with custom limits.
 pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
     parse_text(text, limits).map_err(|error| secrets::hide(text, error))
 }
@@ -66,7 +66,7 @@ fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
         Some(inner) => {
             end_of_block(text, &scanned.tokens)?;
             let Scanned { text, tokens, params_count, .. } = scan(inner, limits)?;
-            let plain = begins_transaction(&tokens).map(|behind| transaction(text, tokens, behind, true));
+            let plain = begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
                 _ => Statement::Do(Arc::new(routine::block(text)?)),
@@ -85,41 +85,41 @@ fn block(tokens: &[TokenWithSpan]) -> Option<&str> {
     }
 }
 
-/// Errors: `Syntax` for anything behind the block but its language.
+/// Errors: `Syntax` when anything but LANGUAGE follows the block.
 fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
-    let mut behind = tokens.get(2..).unwrap_or_default();
-    if word_is(behind.first(), "language") && word_is(behind.get(1), "plpgsql") {
-        behind = &behind[2..];
+    let mut rest = tokens.get(2..).unwrap_or_default();
+    if word_is(rest.first(), "language") && word_is(rest.get(1), "plpgsql") {
+        rest = &rest[2..];
     }
     let is_end = |token: &&TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
-    match behind.iter().find(|token| !is_end(token)) {
+    match rest.iter().find(|token| !is_end(token)) {
         None => Ok(()),
         Some(token) => {
-            let what = "a second statement begins: send one statement a call";
+            let what = "a second statement begins: send one statement per call";
             Err(syntax(what, text, Position::of(token.span.start)))
         }
     }
 }
 
-/// The block that a text is, as a procedure without a name.
+/// Parses a DO block as an anonymous procedure; None when the text is not a valid block.
 pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
     let scanned = scan(text, &TextLimits::default()).ok()?;
     routine::block(block(&scanned.tokens)?).ok().map(Arc::new)
 }
 
-/// `parse` of what `scan` has passed.
+/// Like `parse`, for text that `scan` has accepted.
 pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
     let Scanned { text, mut tokens, simple, params_count } = scanned;
     let names_asker = asker::take(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
-        Some(behind) => transaction(text, tokens, behind, false)?,
+        Some(body_start) => transaction(text, tokens, body_start, false)?,
         None => parse_tokens(text, tokens, simple, false)?,
     };
     if names_asker && let Statement::Schema(schema) = &statement {
         let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
         if !schema.actions.iter().all(is_query) {
-            let message = "CURRENT_USER is not supported in a definition: it would not be who reads or writes later";
-            return Err(Error::new(Code::Unsupported, message).with_hint("put the name into the statement that asks"));
+            let message = "CURRENT_USER is not supported in a definition: it would not refer to the user who later reads or writes";
+            return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
         }
     }
     Ok(Parsed { statement, params_count, names_asker })
@@ -146,18 +146,19 @@ pub(super) fn parse_tokens(
     source.all().map_err(|error| syntax_errors::explain(error, text, source.parser, recursion_max))
 }
 
-/// The parser takes `a. 1` and `1 .a` for fields, and writes them so that they are read otherwise.
+/// Rejects `a. 1` and `1 .a`. The parser reads them as field accesses, but prints them as SQL that parses differently.
 fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
     let is_wrong = |pair: &&[TokenWithSpan]| match (&pair[0].token, &pair[1].token) {
         (Token::Period, next) => matches!(next, Token::Number(..) | Token::Minus | Token::Plus | Token::Placeholder(_)),
         (previous, next) => matches!((previous, next), (Token::Number(..), Token::Period)),
     };
-    let refuse =
-        |pair: &[TokenWithSpan]| syntax("a period stands between names", text, Position::of(pair[1].span.start));
+    let refuse = |pair: &[TokenWithSpan]| {
+        syntax("a period is allowed only between names", text, Position::of(pair[1].span.start))
+    };
     tokens.windows(2).find(is_wrong).map(refuse).map_or(Ok(()), Err)
 }
 
-/// The query of a view, whose names were resolved when the view was made.
+/// Parses the stored query of a view, whose names were resolved when the view was created.
 ///
 /// Errors: those of `parse`.
 pub fn parse_stored(text: &str) -> Result<Statement> {
@@ -165,7 +166,7 @@ pub fn parse_stored(text: &str) -> Result<Statement> {
     parse_tokens(text, tokens, false, true)
 }
 
-/// How many statements one transaction may have.
+/// The maximum number of statements in a transaction.
 const TRANSACTION_STATEMENTS_MAX: usize = 1_000;
 
 pub fn word_is(token: Option<&TokenWithSpan>, spelled: &str) -> bool {
@@ -173,8 +174,8 @@ pub fn word_is(token: Option<&TokenWithSpan>, spelled: &str) -> bool {
         Some(Token::Word(word)) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
 }
 
-/// Where the first statement of `BEGIN [TRANSACTION | WORK];` or `START TRANSACTION;` begins; None when the text is no
-/// such thing.
+/// Returns the index of the token after `BEGIN [TRANSACTION | WORK]` or `START TRANSACTION`; None when the text begins
+/// otherwise.
 fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
     let begins = word_is(tokens.first(), "begin");
     let starts = word_is(tokens.first(), "start") && word_is(tokens.get(1), "transaction");
@@ -185,11 +186,11 @@ fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
     Some(1 + usize::from(noise))
 }
 
-/// The statements between BEGIN and COMMIT; in a block the first follows BEGIN at once. They change rows, or all of
-/// them change the schema.
-fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_block: bool) -> Result<Statement> {
-    if in_block && let Some(next) = tokens.get(behind).map(|token| token.span) {
-        tokens.insert(behind, TokenWithSpan::new(Token::SemiColon, next));
+/// Parses the statements between BEGIN and COMMIT. In a DO block, no semicolon follows BEGIN. Either all statements are
+/// DDL, or none is.
+fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in_block: bool) -> Result<Statement> {
+    if in_block && let Some(next) = tokens.get(body_start).map(|token| token.span) {
+        tokens.insert(body_start, TokenWithSpan::new(Token::SemiColon, next));
     }
     let place = |token: Option<&TokenWithSpan>| {
         token.and_then(|token| Position::of(token.span.start)).or_else(|| Some(Position::end(text)))
@@ -197,15 +198,15 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_blo
     let is_end = |token: &TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
     let mut parts = tokens.split(is_end);
     let first = parts.next().unwrap_or_default();
-    if first.len() > behind {
-        return Err(syntax("expected ; behind BEGIN", text, place(first.get(behind))));
+    if first.len() > body_start {
+        return Err(syntax("expected ; after BEGIN", text, place(first.get(body_start))));
     }
     let mut statements = Vec::new();
     let mut schema: Option<SchemaStatement> = None;
     let mut is_over = false;
     for part in parts.filter(|part| !part.is_empty()) {
         if is_over {
-            return Err(syntax("a statement behind COMMIT: send it in a call of its own", text, place(part.first())));
+            return Err(syntax("a statement follows COMMIT: send it in a separate call", text, place(part.first())));
         }
         if word_is(part.first(), "commit") || word_is(part.first(), "end") {
             is_over = true;
@@ -238,7 +239,7 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, behind: usize, in_blo
     Err(error.with_hint("send BEGIN; statement; ...; COMMIT as one text"))
 }
 
-/// `ON CONFLICT ... DO REPLACE` is ours: the parser is shown DO NOTHING, and this returns whether REPLACE was meant.
+/// Rewrites our `ON CONFLICT ... DO REPLACE` as DO NOTHING for the parser. Returns whether it was found.
 fn take_do_replace(tokens: &mut [TokenWithSpan]) -> bool {
     let is = |token: &Token, keyword| matches!(token, Token::Word(word) if word.keyword == keyword);
     let has_conflict = tokens.windows(2).any(|w| is(&w[0].token, Keyword::ON) && is(&w[1].token, Keyword::CONFLICT));
@@ -252,7 +253,7 @@ fn take_do_replace(tokens: &mut [TokenWithSpan]) -> bool {
     }
 }
 
-/// Takes out the standard's `OVERRIDING SYSTEM VALUE` in front of VALUES or a query.
+/// Removes the standard's `OVERRIDING SYSTEM VALUE` from an INSERT. Returns whether it was found.
 fn take_overriding(tokens: &mut Vec<TokenWithSpan>) -> bool {
     const WORDS: [&str; 3] = ["overriding", "system", "value"];
     let is = |token: &TokenWithSpan, spelled: &str| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled));
@@ -267,7 +268,7 @@ fn take_overriding(tokens: &mut Vec<TokenWithSpan>) -> bool {
     }
 }
 
-/// Takes out `EXCLUDE NO OTHERS` behind the frame of a window, which the parser does not know and which says nothing.
+/// Removes `EXCLUDE NO OTHERS` after a window frame. It is the default, and the parser does not know it.
 ///
 /// Errors: `Unsupported` for the other kinds of EXCLUDE.
 fn take_exclude(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Result<()> {
@@ -293,14 +294,14 @@ fn take_exclude(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Result<()> {
     Ok(())
 }
 
-/// `TRIM(FROM a)` and `TRIM(TRAILING FROM a)` trim spaces: the parser is shown the space.
+/// Inserts the implied space into `TRIM(FROM a)` and `TRIM(TRAILING FROM a)`, because the parser requires it.
 fn complete_trims(tokens: &mut Vec<TokenWithSpan>) {
     let keyword = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) if word.quote_style.is_none() => word.keyword,
         _ => Keyword::NoKeyword,
     };
     let begins_trim = |at: &usize| keyword(&tokens[*at]) == Keyword::TRIM && tokens[at + 1].token == Token::LParen;
-    // Where the FROM stands that lacks what is to be trimmed.
+    // Finds the FROM that is not preceded by the characters to trim.
     let from = |at: usize| {
         let named = matches!(keyword(&tokens[at + 2]), Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING);
         let from = at + 2 + usize::from(named);
@@ -310,7 +311,7 @@ fn complete_trims(tokens: &mut Vec<TokenWithSpan>) {
     Missing(places.map(|from| (from, Token::SingleQuotedString(" ".into()))).collect()).put_into(tokens);
 }
 
-/// The text being parsed. The methods consume what they parse.
+/// The SQL text being parsed, with its parser. The methods consume the tokens that they parse.
 pub(super) struct Source<'a> {
     pub text: &'a str,
     pub parser: Parser<'a>,
@@ -318,17 +319,17 @@ pub(super) struct Source<'a> {
     pub replaces: bool,
     /// Whether INSERT says OVERRIDING SYSTEM VALUE, which the parser does not know.
     pub overriding: bool,
-    /// Whether it is no user's text, and may call functions of the engine's own.
+    /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
     pub is_stored: bool,
 }
 
 impl<'a> Source<'a> {
-    /// The place of the next token; past the last one, the end of the text.
+    /// The position of the next token, or of the end of the text.
     pub fn here(&self) -> Option<Position> {
         Position::of(self.parser.peek_token_ref().span.start).or_else(|| Some(Position::end(self.text)))
     }
 
-    /// The parser's result, its error with a place.
+    /// Calls a parser method, and converts its error to ours, with a position.
     pub fn ask<T>(&mut self, parse: impl FnOnce(&mut Parser<'a>) -> Result<T, ParserError>) -> Result<T> {
         parse(&mut self.parser).map_err(|error| from_parser(error, self.text, self.here()))
     }
@@ -350,19 +351,19 @@ impl<'a> Source<'a> {
         if written { Err(self.unsupported(what, None)) } else { Ok(()) }
     }
 
-    /// Whether an unquoted word comes next that is spelled so, whether or not it is a keyword to the parser.
+    /// Whether the next token is this unquoted word, whether or not the parser knows it as a keyword.
     pub fn is_word(&self, spelled: &str) -> bool {
         matches!(&self.parser.peek_token_ref().token,
             Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
     }
 
-    /// The same for the token after `at` others.
+    /// Like `is_word`, for the token `at` positions ahead.
     pub fn is_word_at(&self, at: usize, spelled: &str) -> bool {
         matches!(&self.parser.peek_nth_token_ref(at).token,
             Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
     }
 
-    /// Consumes such a word.
+    /// Consumes the next token if it is this word. Returns whether it was.
     pub fn take_word(&mut self, spelled: &str) -> bool {
         let is_next = self.is_word(spelled);
         if is_next {
@@ -405,7 +406,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Consumes the semicolons behind a statement; returns whether another one follows them.
+    /// Consumes the semicolons after a statement; returns whether another statement follows them.
     fn take_semicolons(&mut self) -> bool {
         let has_ended = self.parser.consume_token(&Token::SemiColon);
         while self.parser.consume_token(&Token::SemiColon) {}
@@ -415,7 +416,7 @@ impl<'a> Source<'a> {
     /// Nothing may follow the statement but semicolons.
     fn end(&mut self) -> Result<()> {
         if self.take_semicolons() {
-            return Err(syntax("a second statement begins: send one statement a call", self.text, self.here()));
+            return Err(syntax("a second statement begins: send one statement per call", self.text, self.here()));
         }
         match self.parser.peek_token_ref().token {
             Token::EOF => Ok(()),
@@ -423,7 +424,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The whole text: one statement, or several schema changes.
+    /// Parses the whole text: one statement, or several DDL statements.
     fn all(&mut self) -> Result<Statement> {
         let mut statement = self.statement()?;
         while let Statement::Schema(schema) = &mut statement
@@ -516,7 +517,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What stands behind an opening parenthesis, else options.
+    /// Whether the parenthesis after EXPLAIN opens a query and not a list of options.
     fn is_query_in_parentheses(&self) -> bool {
         match &self.parser.peek_nth_token_ref(1).token {
             Token::LParen => true,
@@ -525,7 +526,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// EXPLAIN does not nest, so neither does this.
+    /// Parses the statement after EXPLAIN. A nested EXPLAIN is rejected, which limits the recursion.
     fn statement_to_explain(&mut self) -> Result<Statement> {
         match &self.parser.peek_token_ref().token {
             Token::Word(word) if word.keyword == Keyword::EXPLAIN => self.expected("a statement to explain"),

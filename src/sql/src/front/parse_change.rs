@@ -1,6 +1,6 @@
-//! INSERT, UPDATE and DELETE taken over from the parser's tree.
+//! Converts INSERT, UPDATE and DELETE from sqlparser's tree to our statements.
 //!
-//! What we do not carry out is refused by name. Assignments of several columns at once become one assignment a column.
+//! Unsupported clauses are rejected. A multi-column assignment becomes one assignment per column.
 
 use crate::front::parse::Source;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
@@ -13,7 +13,7 @@ use sqlparser::ast::{
     With,
 };
 
-/// Expressions in all copies of the query of `SET (a, b) = (SELECT ...)`, of which each column gets one.
+/// The maximum total number of expressions when the query of `SET (a, b) = (SELECT ...)` is copied for each column.
 const PARTS_MAX: usize = 250_000;
 
 /// Counts the expressions of a query.
@@ -24,7 +24,7 @@ struct Parts {
 impl walk::Read for Parts {
     fn enter_expr(&mut self, _: &Expr) -> Result<()> {
         self.left = self.left.checked_sub(1).ok_or_else(|| {
-            let message = "SET (a, b, ...) = (SELECT ...) reads too much for this many columns";
+            let message = "SET (a, b, ...) = (SELECT ...) is too large for this many columns";
             Error::new(Code::LimitExceeded, message).with_hint("write UPDATE ... FROM")
         })?;
         Ok(())
@@ -32,10 +32,10 @@ impl walk::Read for Parts {
 }
 
 impl Source<'_> {
-    /// A statement that changes rows, with the WITH before it.
+    /// Converts a DML statement and the WITH clause before it.
     pub(super) fn change(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
         if with.is_some() {
-            self.refuse(looks_elsewhere(&statement), "a subquery in RETURNING or DO UPDATE behind WITH")?;
+            self.refuse(looks_elsewhere(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
         }
         match statement {
             ast::Statement::Insert(mut insert) => {
@@ -98,7 +98,7 @@ impl Source<'_> {
             (ast::OnConflictAction::DoNothing, true) => Ok((OnConflict::Replace, target)),
             (ast::OnConflictAction::DoNothing, false) => Ok((OnConflict::Skip, target)),
             (ast::OnConflictAction::DoUpdate(_), _) if target.is_none() => {
-                let message = "ON CONFLICT DO UPDATE names the columns that conflict";
+                let message = "ON CONFLICT DO UPDATE must name the conflicting columns";
                 Err(Error::new(Code::InvalidStatement, message).with_hint("for example ON CONFLICT (id) DO UPDATE"))
             }
             (ast::OnConflictAction::DoUpdate(update), _) => {
@@ -149,7 +149,7 @@ impl Source<'_> {
         Ok(Update { with, table, alias, assignments, from, selection, returning: returning(update.returning) })
     }
 
-    /// One column and one value each.
+    /// Splits the assignments into one per column.
     fn assignments(&self, written: Vec<ast::Assignment>) -> Result<Vec<Assignment>> {
         let mut assignments = Vec::with_capacity(written.len());
         for assignment in written {
@@ -183,8 +183,8 @@ impl Source<'_> {
         Ok(parts)
     }
 
-    /// A subquery of one column for each column of `query`. Each reads the same rows, as the statement changes nothing
-    /// before all have been read.
+    /// Builds a single-column subquery for each column of `query`. All of them see the same rows, because the statement
+    /// writes nothing until it has finished reading.
     fn columns_of(&self, query: &Query, width: usize) -> Result<Vec<Expr>> {
         let unsupported = || {
             let error = self.unsupported("SET (a, b) = (SELECT ...) of this form", None);
@@ -242,7 +242,7 @@ impl Source<'_> {
     }
 }
 
-/// Whether what is computed behind the change itself has subqueries.
+/// Whether RETURNING or ON CONFLICT contains a subquery.
 fn looks_elsewhere(statement: &ast::Statement) -> bool {
     let (returning, on) = match statement {
         ast::Statement::Insert(insert) => (&insert.returning, insert.on.as_ref()),
@@ -263,7 +263,7 @@ fn has_query(tree: &impl walk::Tree) -> bool {
     walk::read(tree, &mut Queries).is_err()
 }
 
-/// The query with one more WITH around it.
+/// Attaches a WITH clause to a query, nesting the query if it already has one.
 fn reading(query: Box<Query>, with: Option<With>) -> Box<Query> {
     match with {
         None => query,

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP TIER, and what ALTER TABLE says of tiers and rules.
+//! Parses and executes CREATE, ALTER and DROP TIER, and the ALTER TABLE forms that change tiers and placement rules.
 
 use crate::front::ddl::common_clause;
 use crate::front::execute::{Answer, Execution, plan_rows};
@@ -75,13 +75,13 @@ fn options(source: &mut Source) -> Result<Vec<(String, Value)>> {
     })
 }
 
-/// A literal, which does not take in the `IN` behind it.
+/// Parses a literal without consuming an `IN` that follows it.
 fn constant(source: &mut Source) -> Result<Value> {
     let precedence = PicodataDialect.prec_value(Precedence::PlusMinus);
     let expr = source.ask(|parser| parser.parse_subexpr(precedence))?;
     literal::constant(&expr).unwrap_or_else(|| {
-        Err(Error::new(Code::InvalidStatement, format!("{expr} is no literal"))
-            .with_hint("write a number, or a text in single quotes"))
+        Err(Error::new(Code::InvalidStatement, format!("{expr} is not a literal"))
+            .with_hint("write a number, or a string in single quotes"))
     })
 }
 
@@ -127,7 +127,7 @@ fn tables(source: &mut Source) -> Result<PlacementChange> {
     Ok(PlacementChange::Relocate { tables, change })
 }
 
-/// One comparison of a column, or a lower and an upper bound of the same.
+/// Parses a rule's condition: one comparison, or a lower and an upper bound on the same column.
 fn condition(source: &mut Source) -> Result<(String, ValueSet)> {
     let (column, values) = comparison(source)?;
     if !source.take_word("AND") {
@@ -140,7 +140,7 @@ fn condition(source: &mut Source) -> Result<(String, ValueSet)> {
         {
             Ok((column, ValueSet::Range(lower, upper)))
         }
-        _ => Err(Error::new(Code::InvalidStatement, "a rule names values or one range of one column")),
+        _ => Err(Error::new(Code::InvalidStatement, "a rule must specify a list of values or one range of one column")),
     }
 }
 

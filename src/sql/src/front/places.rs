@@ -1,7 +1,7 @@
-//! Slots for queries that run at the same time on one instance. A query that finds none waits for one.
+//! Limits the number of concurrent queries on an instance. A query that finds no free slot waits for one.
 //!
-//! Only queries take slots, never the fragments that they run at other instances: a query that holds its slot while it
-//! waits for another instance can not keep that instance from responding.
+//! Only queries take slots; their fragments on other instances do not. So a query that holds its slot while it waits
+//! for another instance cannot cause a deadlock.
 
 use model::{Code, Error, Result};
 use std::pin::pin;
@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::Notify;
 
-/// A bounded number of slots, which may change at any time.
+/// A semaphore for queries, which can be resized at any time.
 #[derive(Debug)]
 pub struct Places {
     count: Mutex<Count>,
@@ -34,11 +34,11 @@ impl Places {
     }
 
     fn count(&self) -> MutexGuard<'_, Count> {
-        // Two numbers that are always whole.
+        // The two counters are consistent even after a panic.
         self.count.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes how many slots there are. Queries that run already go on.
+    /// Changes the number of slots. Running queries are not affected.
     pub fn resize(&self, max: usize) {
         self.count().max = max;
         self.freed.notify_waiters();
@@ -58,16 +58,16 @@ impl Places {
     pub async fn take(&self, deadline: Instant) -> Result<Place<'_>> {
         loop {
             let mut freed = pin!(self.freed.notified());
-            // From here on a slot that is freed is not missed.
+            // Register before checking, so that a slot freed in between is not missed.
             freed.as_mut().enable();
-            if let Some(place) = self.try_take() {
-                return Ok(place);
+            if let Some(slot) = self.try_take() {
+                return Ok(slot);
             }
             if tokio::time::timeout_at(deadline.into(), freed).await.is_err() {
                 let max = self.count().max;
-                let message = format!("{max} queries ran on this instance all the while that this one may take");
+                let message = format!("timed out waiting for a query slot: all {max} are in use");
                 return Err(Error::new(Code::LimitExceeded, message).with_hint(
-                    "ask another instance, give the query more time, or raise the setting sql_concurrent_max",
+                    "send the query to another instance, increase its timeout, or raise the setting sql_concurrent_max",
                 ));
             }
         }
@@ -96,25 +96,25 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_no_place_waits_for_one() {
+    fn a_query_waits_for_a_free_slot() {
         run(async {
-            let places = Places::new(1);
-            let first = places.take(soon()).await.unwrap();
-            let mut second = Box::pin(places.take(soon()));
+            let slots = Places::new(1);
+            let first = slots.take(soon()).await.unwrap();
+            let mut second = Box::pin(slots.take(soon()));
             assert!(second.as_mut().now_or_never().is_none());
             drop(first);
             drop(second.await.unwrap());
-            assert_eq!(places.count().taken, 0);
+            assert_eq!(slots.count().taken, 0);
         });
     }
 
     #[test]
-    fn who_gives_up_gives_the_turn_on() {
+    fn a_cancelled_waiter_passes_the_slot_to_the_next() {
         run(async {
-            let places = Places::new(1);
-            let first = places.take(soon()).await.unwrap();
-            let mut gives_up = Box::pin(places.take(soon()));
-            let mut waits = Box::pin(places.take(soon()));
+            let slots = Places::new(1);
+            let first = slots.take(soon()).await.unwrap();
+            let mut gives_up = Box::pin(slots.take(soon()));
+            let mut waits = Box::pin(slots.take(soon()));
             assert!(gives_up.as_mut().now_or_never().is_none());
             assert!(waits.as_mut().now_or_never().is_none());
             drop(first);
@@ -124,29 +124,29 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_says_that_all_places_were_taken() {
+    fn waiting_past_the_deadline_fails_with_limit_exceeded() {
         run(async {
-            let places = Places::new(1);
-            let _first = places.take(soon()).await.unwrap();
-            let error = places.take(Instant::now()).await.unwrap_err();
+            let slots = Places::new(1);
+            let _first = slots.take(soon()).await.unwrap();
+            let error = slots.take(Instant::now()).await.unwrap_err();
             assert_eq!(error.code, Code::LimitExceeded, "{error}");
         });
     }
 
     #[test]
-    fn more_places_let_those_in_who_wait() {
+    fn adding_slots_wakes_waiting_queries() {
         run(async {
-            let places = Places::new(1);
-            let first = places.take(soon()).await.unwrap();
-            let mut second = Box::pin(places.take(soon()));
+            let slots = Places::new(1);
+            let first = slots.take(soon()).await.unwrap();
+            let mut second = Box::pin(slots.take(soon()));
             assert!(second.as_mut().now_or_never().is_none());
-            places.resize(2);
+            slots.resize(2);
             let second = second.await.unwrap();
-            places.resize(1);
+            slots.resize(1);
             drop(second);
-            assert!(places.try_take().is_none(), "the first one holds the only place that is left");
+            assert!(slots.try_take().is_none(), "the first one holds the only slot that is left");
             drop(first);
-            assert!(places.try_take().is_some());
+            assert!(slots.try_take().is_some());
         });
     }
 }

@@ -1,8 +1,8 @@
-//! Expressions of a table's definition and of procedures, compiled for `model::program`: names become positions, types
-//! are checked, and literals take the type of what they are compared with.
+//! Compiles the expressions of table definitions and procedures to a `model::program`. Names become positions, types
+//! are checked, and a literal takes the type of the value that it is compared with.
 //!
-//! The language is a part of the queries' one: what it takes, it means the same. What it does not take is refused by
-//! name.
+//! The language is a subset of query expressions, with the same semantics. Anything outside it is rejected with an
+//! error that names it.
 
 use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use crate::syntax::fold;
@@ -14,7 +14,7 @@ use sqlparser::ast::{
     self, BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
 };
 
-/// What an expression may use.
+/// The columns and variables that an expression may refer to.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     /// The table, as a qualifier.
@@ -26,24 +26,24 @@ pub(super) struct Scope<'a> {
     pub part: Part,
 }
 
-/// The columns of a table, as a scope has them.
+/// The visible columns of a table, in the form that `Scope` needs.
 pub(super) fn columns_of(table: &Table) -> Vec<(String, usize, ColumnType)> {
     table.visible().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect()
 }
 
-/// What an expression is a part of.
+/// The context in which an expression is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// A condition on rows: it must not depend on the time or on chance.
+    /// A condition on rows. It must be deterministic.
     Condition,
     /// The default of a column, which reads no other columns.
     Default,
-    /// The new value of a column that changes its type, the same whenever it is computed.
+    /// The new value of a column that changes its type. It must be deterministic.
     Conversion,
     Procedure,
 }
 
-/// Types as far as it matters here.
+/// A family of types whose values can be compared with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
     Null,
@@ -64,7 +64,7 @@ pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
     let (program, class) = compile(expr, scope)?;
     match class {
         Class::Boolean | Class::Null => Ok(program),
-        _ => Err(Error::new(Code::WrongType, format!("{expr} is no condition"))),
+        _ => Err(Error::new(Code::WrongType, format!("{expr} is not a boolean condition"))),
     }
 }
 
@@ -91,7 +91,7 @@ struct Compiler<'a> {
     steps: Vec<Step>,
 }
 
-/// The types of columns by what they are compared as.
+/// The type class of a column type.
 pub(super) fn class_of(ty: ColumnType) -> Class {
     use ColumnType as T;
     match ty {
@@ -109,14 +109,14 @@ pub(super) fn class_of(ty: ColumnType) -> Class {
 /// Whether values of this kind can be put into a column of type `ty`.
 pub(super) fn goes_into(class: Class, ty: ColumnType) -> bool {
     let wanted = class_of(ty);
-    // A timestamp can be cut to its date; a text may spell anything but a number.
+    // A timestamp can be truncated to a date. A string can be parsed as anything but a number or a boolean.
     class == wanted
         || (class == Class::Timestamp && wanted == Class::Date)
         || (class == Class::Date && wanted == Class::Timestamp)
         || (class == Class::Text && wanted != Class::Number && wanted != Class::Boolean)
 }
 
-/// Whether `model::conversion` makes values of type `ty` from those of this kind.
+/// Whether `model::conversion` can convert values of this class to `ty`.
 fn converts_to(class: Class, ty: ColumnType) -> bool {
     match (class, class_of(ty)) {
         (Class::Null | Class::Text, _) | (Class::Number, Class::Boolean) | (Class::Timestamp, Class::Time) => true,
@@ -126,9 +126,10 @@ fn converts_to(class: Class, ty: ColumnType) -> bool {
     }
 }
 
-/// A procedure's program compiles with a cast that it can not compute: the procedure may be stored already.
+/// Checks a program's casts. Compiling a procedure does not reject an impossible cast, because the procedure may be
+/// stored already.
 ///
-/// Errors: `WrongType` for such a cast.
+/// Errors: `WrongType` for an impossible cast.
 pub(super) fn check_casts(program: &Program) -> Result<()> {
     program.steps.iter().try_for_each(|step| match step {
         Step::Convert { from: Some(from), to } => check_cast(*from, *to),
@@ -136,7 +137,7 @@ pub(super) fn check_casts(program: &Program) -> Result<()> {
     })
 }
 
-/// The program of an expression over a procedure's variables; None when it takes the query engine.
+/// Compiles an expression over a procedure's variables; None when it needs the query engine.
 pub(super) fn of_variables(expr: &Expr, variables: &[ColumnType]) -> Option<Program> {
     let (program, _) = compile(expr, Scope { table: "", columns: &[], variables, part: Part::Procedure }).ok()?;
     check_casts(&program).is_ok().then_some(program)
@@ -146,10 +147,10 @@ fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {
     if converts_to(class_of(from), to) {
         return Ok(());
     }
-    Err(Error::new(Code::WrongType, format!("a value of type {from} can not be cast to {to} here")))
+    Err(Error::new(Code::WrongType, format!("a value of type {from} cannot be cast to {to} here")))
 }
 
-/// A type whose values are of this kind.
+/// A representative type of this class.
 fn example_of(class: Class) -> Option<ColumnType> {
     Some(match class {
         Class::Null => return None,
@@ -164,7 +165,7 @@ fn example_of(class: Class) -> Option<ColumnType> {
     })
 }
 
-/// The kinds of numbers. An operation on two of them gives the later one.
+/// The kinds of numbers, from narrowest to widest. An operation on two kinds yields the wider one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Numeric {
     Integer,
@@ -196,8 +197,8 @@ impl Compiler<'_> {
         Ok(class)
     }
 
-    /// Appends the steps of an expression. A literal becomes one of type `like`, if it is given. Recurses as deep as the
-    /// parser, which has bounded it.
+    /// Appends the steps of an expression. A literal is converted to the type `like`, if given. The recursion depth is
+    /// bounded by the parser's limit.
     fn expr(&mut self, expr: &Expr, like: Option<ColumnType>) -> Result<Class> {
         if let Some(value) = literal::constant(expr) {
             return self.literal(value?, like);
@@ -277,15 +278,15 @@ impl Compiler<'_> {
         let from = self.type_of(expr);
         if self.scope.part == Part::Conversion {
             if !converts_to(class, to) {
-                let message = format!("{expr} is {}, which can not be converted to {to}", name_of(class));
-                return Err(Error::new(Code::WrongType, message).with_hint("say how with USING"));
+                let message = format!("{expr} is {}, which cannot be converted to {to}", name_of(class));
+                return Err(Error::new(Code::WrongType, message).with_hint("specify the conversion with USING"));
             }
             return self.push(Step::Convert { from, to }, class_of(to));
         }
         let Some(from) = from.or(example_of(class)) else { return self.push(Step::Cast(to), class_of(to)) };
         if self.scope.part != Part::Procedure {
             check_cast(from, to)?;
-            // The plain step where it is enough: instances of older builds know no other.
+            // Use the plain step where it is enough, because older builds know no other.
             let is_plain = goes_into(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
             return self
                 .push(if is_plain { Step::Cast(to) } else { Step::Convert { from: Some(from), to } }, class_of(to));
@@ -294,7 +295,7 @@ impl Compiler<'_> {
             ColumnType::Char { length } | ColumnType::Varchar { length } => {
                 self.push(Step::Convert { from: Some(from), to: ColumnType::Text }, Class::Text)?;
                 self.push(Step::Cut(length), Class::Text)?;
-                // A procedure keeps the texts of CHAR without padding.
+                // A procedure stores CHAR values without padding.
                 self.push(Step::Convert { from: Some(to), to: ColumnType::Text }, Class::Text)
             }
             _ => self.push(Step::Convert { from: Some(from), to }, class_of(to)),
@@ -303,13 +304,13 @@ impl Compiler<'_> {
 
     fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<Class> {
         let value = match (value, like) {
-            // A procedure reads the texts of CHAR without the spaces that pad them.
+            // A procedure reads CHAR values without their padding.
             (Value::Text(text), Some(ColumnType::Char { .. })) if self.scope.part == Part::Procedure => {
                 Value::Text(text.trim_end_matches(' ').to_owned())
             }
             (value @ Value::Text(_), Some(ty)) if class_of(ty) != Class::Number => {
                 text::assigned(value.clone(), ty).or_else(|error| {
-                    // A text that is too long for its column is merely equal to no value of it.
+                    // A string that is too long for its column is not an error: it just equals no value.
                     if class_of(ty) == Class::Text { Ok(value) } else { Err(error) }
                 })?
             }
@@ -322,7 +323,7 @@ impl Compiler<'_> {
     fn column(&mut self, name: &str) -> Result<Class> {
         let Some((_, position, ty)) = self.scope.columns.iter().find(|(column, ..)| column == name) else {
             return Err(match self.scope.part {
-                Part::Default => Error::new(Code::Unsupported, format!("a default can not read column \"{name}\"")),
+                Part::Default => Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\"")),
                 Part::Procedure if self.scope.columns.is_empty() => {
                     Error::new(Code::NoSuchColumn, format!("there is no variable \"{name}\""))
                 }
@@ -332,7 +333,7 @@ impl Compiler<'_> {
         self.push(Step::Column(*position), class_of(*ty))
     }
 
-    /// The type of a plain column, which literals beside it take.
+    /// The type of a column, variable or cast, which adjacent literals are converted to.
     fn type_of(&self, expr: &Expr) -> Option<ColumnType> {
         let name = match expr {
             Expr::Nested(inner) => return self.type_of(inner),
@@ -407,7 +408,7 @@ impl Compiler<'_> {
         self.compare(left, right, Step::Compare(comparison))
     }
 
-    /// `||` joins a text with the text of any value but bytes.
+    /// `||` concatenates a string with the string form of any value except bytes.
     fn concatenate(&mut self, left: &Expr, right: &Expr) -> Result<Class> {
         let mut classes = [Class::Null; 2];
         for (side, class) in [left, right].into_iter().zip(&mut classes) {
@@ -418,7 +419,7 @@ impl Compiler<'_> {
         }
         if classes.contains(&Class::Bytes) || !classes.iter().any(|class| matches!(class, Class::Text | Class::Null)) {
             let [a, b] = classes.map(name_of);
-            return Err(Error::new(Code::WrongType, format!("{left} || {right}: {a} and {b} do not go together")));
+            return Err(Error::new(Code::WrongType, format!("{left} || {right}: {a} and {b} are incompatible")));
         }
         self.push(Step::Concatenate, Class::Text)
     }
@@ -434,8 +435,10 @@ impl Compiler<'_> {
         };
         let of_decimals = step == Step::Divide && self.numeric(left).max(self.numeric(right)) == Numeric::Decimal;
         if of_decimals && self.scope.part != Part::Procedure {
-            let error =
-                Error::new(Code::Unsupported, format!("{left} / {right}: division of decimals in a definition"));
+            let error = Error::new(
+                Code::Unsupported,
+                format!("{left} / {right}: division of decimals is not supported in a definition"),
+            );
             return Err(error.with_hint("multiply instead, or CAST to DOUBLE PRECISION"));
         }
         let step = if of_decimals { Step::DivideDecimals } else { step };
@@ -446,13 +449,14 @@ impl Compiler<'_> {
             (Class::Number | Class::Null, Class::Number | Class::Null) => self.push(step, Class::Number),
             (left_class, right_class) => {
                 let (a, b) = (name_of(left_class), name_of(right_class));
-                let message = format!("{left} {op} {right}: {a} and {b} do not go together");
+                let message = format!("{left} {op} {right}: {a} and {b} are incompatible");
                 Err(Error::new(Code::WrongType, message))
             }
         }
     }
 
-    /// The kind of number that an expression gives, whatever its operands' values are. Integer for what is no number.
+    /// The kind of number that an expression yields, determined from types alone. `Integer` for non-numeric
+    /// expressions.
     fn numeric(&self, expr: &Expr) -> Numeric {
         match (self.type_of(expr), literal::constant(expr), expr) {
             (Some(ColumnType::Decimal { .. }), ..) | (_, Some(Ok(Value::Decimal(_))), _) => Numeric::Decimal,
@@ -482,7 +486,7 @@ impl Compiler<'_> {
         };
         if !fits {
             let (a, b) = (name_of(classes.0), name_of(classes.1));
-            let message = format!("{left} and {right} can not be compared: {a} and {b}");
+            let message = format!("{left} and {right} cannot be compared: {a} and {b}");
             return Err(Error::new(Code::WrongType, message));
         }
         self.push(step, Class::Boolean)
@@ -533,14 +537,14 @@ impl Compiler<'_> {
             let found = self.expr(arg, args.iter().find_map(|arg| self.type_of(arg)))?;
             if class != Class::Null && found != Class::Null && found != class {
                 let (a, b) = (name_of(class), name_of(found));
-                return Err(Error::new(Code::WrongType, format!("coalesce: {a} and {b} do not go together")));
+                return Err(Error::new(Code::WrongType, format!("coalesce: {a} and {b} are incompatible")));
             }
             class = if class == Class::Null { found } else { class };
             if at > 0 {
                 self.push(Step::Coalesce, class)?;
             }
         }
-        // An integer in the place of a float must not be divided as one.
+        // Convert to a float, so that an integer argument does not lead to integer division.
         if self.widest(args) == Numeric::Float && args.iter().any(|arg| self.numeric(arg) != Numeric::Float) {
             return self.push(Step::Cast(ColumnType::Double), class);
         }
@@ -553,7 +557,7 @@ impl Compiler<'_> {
             Part::Procedure => "in a procedure that writes",
         };
         Error::new(Code::Unsupported, format!("\"{expr}\" is not supported {place}")).with_hint(
-            "there are columns, literals, comparisons, AND, OR, NOT, IS NULL, IN, BETWEEN, LIKE, arithmetic, ||, CAST, \
+            "use only columns, literals, comparisons, AND, OR, NOT, IS NULL, IN, BETWEEN, LIKE, arithmetic, ||, CAST, \
              length, lower, upper, trim, abs and coalesce; in defaults also current_timestamp, current_date and \
              gen_random_uuid()",
         )
@@ -564,13 +568,12 @@ impl Compiler<'_> {
         self.push(Step::Cast(ty), class)
     }
 
-    /// Appends a step whose value is another one each time.
+    /// Appends a non-deterministic step.
     fn changing(&mut self, step: Step, class: Class) -> Result<Class> {
         if matches!(self.scope.part, Part::Default | Part::Procedure) {
             return self.push(step, class);
         }
-        let message =
-            "a condition or conversion of rows must not depend on time or chance: it is computed more than once";
+        let message = "a condition or conversion of rows must not depend on the time or on random values: it is evaluated more than once";
         Err(Error::new(Code::InvalidStatement, message))
     }
 }

@@ -1,4 +1,4 @@
-//! What the front asks of the query engine.
+//! The interface between the front end and the query engine.
 //!
 //! The engine implements this; tests of the front implement it with canned rows.
 
@@ -11,17 +11,17 @@ use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A query on its way to the engine. No placeholder is left in it.
+/// A query for the engine, with all placeholders already substituted.
 #[derive(Clone, Debug)]
 pub struct QueryRequest {
     pub query: Box<Query>,
-    /// More rows than these are an error, `LimitExceeded`.
+    /// The maximum number of rows; exceeding it is `LimitExceeded`.
     pub rows_max: usize,
     /// Memory that the query may take on each instance; more is `LimitExceeded`.
     pub memory_bytes_max: usize,
     /// The time by which the result has to be complete.
     pub deadline: Instant,
-    /// Ends the query, in the middle of a step too.
+    /// Cancels the query, even in the middle of a long computation.
     pub stop: Stop,
 }
 
@@ -55,13 +55,13 @@ impl ResultColumn {
 pub trait RowStream: Send {
     fn columns(&self) -> &[ResultColumn];
 
-    /// For each column, the type of a table's column that keeps its values; None where there is none.
+    /// For each column, the table column type that can store its values; None where there is none.
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
         self.columns().iter().map(|column| ColumnType::from_name(&column.ty)).collect()
     }
 
-    /// Appends the next batch of rows to `out`, each an array of MessagePack as users read it, and returns how many
-    /// there were; None at the end.
+    /// Appends the next batch of rows to `out`, each as a MessagePack array in the client format. Returns the number of
+    /// rows; None at the end.
     async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>>;
 
     /// The next batch of rows as values; None at the end.
@@ -72,18 +72,18 @@ pub trait RowStream: Send {
 pub trait QueryEngine: Send + Sync {
     /// Plans the query and begins to run it.
     ///
-    /// Errors: those of names and types before any row has been read.
+    /// Errors: name and type errors, before any row is read.
     async fn query(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>>;
 
-    /// Writes every name of a query in full, so that it means the same wherever it is read and whatever columns are
-    /// added to its tables. Returns for each column of the result the query's name of it then, and the users'.
+    /// Fully qualifies every name in a query, so that its meaning does not depend on where it is used or on columns
+    /// added later. Returns the internal and the user-visible name of each output column.
     ///
-    /// Errors: those of names.
+    /// Errors: name resolution errors.
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>>;
 
     /// Whether a function computes a value over many rows.
     fn is_aggregate(&self, name: &str) -> bool;
 
-    /// What would run where, a line a step; with `analyze` the query is run, and the lines say what it cost.
+    /// Returns the distributed plan, one line per step. With `analyze`, runs the query and includes the measured costs.
     async fn explain(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest, analyze: bool) -> Result<Vec<String>>;
 }

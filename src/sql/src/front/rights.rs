@@ -1,6 +1,6 @@
-//! What rights a statement needs, by the tables and sequences that it names.
+//! Computes the privileges that a statement needs from the tables, sequences and routines that it names.
 //!
-//! Views and functions are named, not what they read: the catalog knows that.
+//! Views and functions are listed themselves, without the objects that they read: the catalog tracks those.
 
 use crate::cluster::Schema;
 use crate::front::change::template;
@@ -16,7 +16,7 @@ use sqlparser::ast::{
     TableWithJoins, With,
 };
 
-/// The rights that who sends the statement needs. Those for changes of the schema are judged where they are made.
+/// Returns the privileges that the caller needs. Privileges for schema changes are checked when the change is applied.
 ///
 /// Errors: `Internal`, which no statement causes.
 pub(super) fn needs(statement: &Statement, schema: &dyn Schema) -> Result<Vec<Need>> {
@@ -72,7 +72,7 @@ impl Needs<'_> {
         walk::change(&mut query, &mut Sequences(self))
     }
 
-    /// What expressions need that see these tables and common table expressions.
+    /// Collects the privileges for expressions that can see these tables and common table expressions.
     fn expressions(
         &mut self,
         with: Option<&With>,
@@ -82,7 +82,9 @@ impl Needs<'_> {
     ) -> Result<()> {
         let mut query = template("SELECT 1")?;
         query.with = with.cloned();
-        let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+        let SetExpr::Select(select) = &mut *query.body else {
+            return Err(Error::internal("a template is not a SELECT"));
+        };
         select.from = from.to_vec();
         select.projection = returning.cloned().unwrap_or_default();
         select.projection.extend(expressions.into_iter().cloned().map(SelectItem::UnnamedExpr));
@@ -103,7 +105,7 @@ impl Needs<'_> {
         if insert.returning.is_some() {
             rights = rights.with(Rights::SELECT);
         }
-        // Tasks are judged one by one, by their handlers.
+        // Tasks are authorized one by one, according to their handlers.
         if !submit::submits(insert, self.schema) {
             self.add(table(&insert.table), rights);
         }
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_place_that_reads_a_table_is_found() {
+    fn every_table_reference_requires_a_privilege() {
         for (text, needs) in [
             ("SELECT 1", ""),
             ("SELECT * FROM t", "t SELECT"),

@@ -1,9 +1,9 @@
-//! The look before the parse: a text becomes tokens, and the tokens say whether they can be parsed safely.
+//! Tokenizes SQL text and checks, before parsing, that parsing it is safe.
 //!
-//! The parser recurses, and so does whatever walks its tree; stacks are 8 MB on the worker threads and far smaller on
-//! the fibers of the tx thread. The scan does not recurse. It bounds the text's size, its tokens, and how deep a tree
-//! they can make, and it tells the flat statements, which a fiber may parse itself, from all others. Because the
-//! parser gets the very tokens that were judged, the two can not disagree about what is a string or a comment.
+//! The parser and all tree walks are recursive; stacks are 8 MB on worker threads and far smaller on the fibers of the
+//! tx thread. The scan is not recursive. It limits the size of the text, the number of tokens and the depth of the tree
+//! that they can form. It also identifies flat statements, which a fiber may parse. The parser gets the same tokens
+//! that were checked, so the two cannot disagree about what is a string or a comment.
 
 use crate::front::nested;
 use crate::syntax::dialect::PicodataDialect;
@@ -12,7 +12,7 @@ use model::{Code, Error, Result};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
 
-/// Bounds on the text of a statement.
+/// Limits on the SQL text of a statement.
 #[derive(Clone, Copy, Debug)]
 pub struct TextLimits {
     pub bytes_max: usize,
@@ -20,15 +20,15 @@ pub struct TextLimits {
     pub tokens_max: usize,
     /// Open parentheses and brackets.
     pub parentheses_max: usize,
-    /// Operators and words on the way from the statement to any token, those linked by AND and OR not counted.
+    /// Operators and words on the path from the root of the tree to any token, excluding those linked by AND and OR.
     pub chain_max: usize,
-    /// ANDs and ORs on that way. Their chains are balanced after the parse, so they may be longer.
+    /// ANDs and ORs on that path. Their chains are balanced after parsing, so they may be longer.
     pub links_max: usize,
-    /// Parentheses in FROM, POSITIONs, INTERVALs and dots of a name inside one another: the parser reads each in two ways, a
-    /// parenthesis in FROM as a query and as a join, what follows a dot as an expression and as a name, so each may double its
-    /// time.
+    /// The nesting depth of ambiguous constructs: parentheses in FROM, POSITION, INTERVAL and the dots of a name. The
+    /// parser tries each in two ways (a parenthesis in FROM as a query and as a join; the part after a dot as an
+    /// expression and as a name), so each may double the parse time.
     pub forks_max: usize,
-    /// How many parameters a statement may have.
+    /// The maximum number of parameters.
     pub params_max: usize,
 }
 
@@ -46,18 +46,18 @@ impl Default for TextLimits {
     }
 }
 
-/// What a fiber may parse itself; see `is_simple`.
+/// Limits on statements that a fiber may parse; see `is_simple`.
 const SIMPLE_BYTES_MAX: usize = 16 * 1024;
 const SIMPLE_PARENTHESES_MAX: usize = 2;
 const SIMPLE_CHAIN_MAX: usize = 24;
 const SIMPLE_LINKS_MAX: usize = 32;
 
-/// A text that may be parsed.
+/// Tokenized SQL text that is safe to parse.
 #[derive(Debug)]
 pub struct Scanned<'a> {
     pub text: &'a str,
-    /// All but white space and comments; `?` has become `$1`, `$2`, ...; adjacent strings are joined, and joins within joins
-    /// have parentheses.
+    /// The tokens without white space and comments. `?` is replaced by `$1`, `$2`, ..., adjacent strings are joined,
+    /// and nested joins are parenthesized.
     pub tokens: Vec<TokenWithSpan>,
     /// Whether a fiber may parse the text.
     pub simple: bool,
@@ -65,9 +65,9 @@ pub struct Scanned<'a> {
     pub params_count: usize,
 }
 
-/// Cuts the text into tokens and checks them against the limits.
+/// Tokenizes the text and checks the tokens against the limits.
 ///
-/// Errors: `Syntax` for what is no token and for mixed kinds of parameters, `LimitExceeded`.
+/// Errors: `Syntax` for an invalid token and for mixed parameter styles, `LimitExceeded`.
 pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<Scanned<'a>> {
     if text.len() > limits.bytes_max {
         let message = format!("the statement has {} bytes; at most {} are allowed", text.len(), limits.bytes_max);
@@ -79,8 +79,7 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<Scanned<'a>> {
     let mut tokens = join_strings(raw, text)?;
     nested::complete(&mut tokens);
     if tokens.len() > limits.tokens_max {
-        let message =
-            format!("the statement has {} words and signs; at most {} are allowed", tokens.len(), limits.tokens_max);
+        let message = format!("the statement has {} tokens; at most {} are allowed", tokens.len(), limits.tokens_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("split it, or pass the values as parameters"));
     }
     let params_count = number_params(&mut tokens, text, limits)?;
@@ -142,12 +141,13 @@ fn number_params(tokens: &mut [TokenWithSpan], text: &str, limits: &TextLimits) 
             *name = format!("${questions}");
         } else {
             let number = name.strip_prefix('$').and_then(|digits| digits.parse().ok()).filter(|n| *n > 0);
-            let number: usize = number
-                .ok_or_else(|| syntax(format!("{name} is no parameter: write ?, or $1, $2 and so on"), text, at))?;
+            let number: usize = number.ok_or_else(|| {
+                syntax(format!("{name} is not a valid parameter: write ?, or $1, $2 and so on"), text, at)
+            })?;
             numbered = numbered.max(number);
         }
         if questions > 0 && numbered > 0 {
-            return Err(syntax("parameters are either all ? or all $1, $2 and so on", text, at));
+            return Err(syntax("parameters must be either all ? or all $1, $2 and so on", text, at));
         }
         if questions.max(numbered) > limits.params_max {
             let what = format!("a statement has at most {} parameters", limits.params_max);
@@ -157,7 +157,7 @@ fn number_params(tokens: &mut [TokenWithSpan], text: &str, limits: &TextLimits) 
     Ok(questions.max(numbered))
 }
 
-/// What can nest at one depth of parentheses, since the last comma there.
+/// The nesting counters of one depth of parentheses, since the last comma at that depth.
 #[derive(Clone, Copy, Default)]
 struct Level {
     /// Set operations nest over commas, so nothing resets them.
@@ -168,7 +168,7 @@ struct Level {
     chain: usize,
     /// BETWEENs that still wait for their AND, which links nothing.
     betweens: usize,
-    /// Whether the tokens here stand in a FROM clause, and whether this level's parenthesis did.
+    /// Whether the current tokens are in a FROM clause, and whether this level's parenthesis is ambiguous.
     in_from: bool,
     fork: bool,
     intervals: usize,
@@ -176,7 +176,7 @@ struct Level {
     dots: usize,
 }
 
-/// How deep the tree can get, as far as the tokens say.
+/// Upper bounds on the depth of the tree, derived from the tokens.
 #[derive(Clone, Copy, Default)]
 struct Shape {
     parentheses: usize,
@@ -203,7 +203,7 @@ impl Shape {
         }
     }
 
-    /// What passes its limit, and the limit.
+    /// Returns a description of the first exceeded limit, and its value.
     fn excess(&self, limits: &TextLimits) -> Option<(&'static str, usize)> {
         [
             (self.parentheses, limits.parentheses_max, "parentheses inside one another"),
@@ -216,7 +216,7 @@ impl Shape {
     }
 }
 
-/// Bounds the tree that the tokens can make.
+/// Computes upper bounds on the depth of the tree that the tokens can form.
 ///
 /// Each parenthesis and each operator or word adds at most one level to the branch that it is on; a comma ends the
 /// branches of its depth. So the sum over the open depths bounds how deep any branch goes.
@@ -245,7 +245,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
             Token::SemiColon if levels.is_empty() => (level, now) = Default::default(),
             // Nested `ARRAY<` types recurse in the parser without a limit of its own; no type of ours is written so.
             Token::Lt | Token::Neq if opens_type(before) => {
-                return Err(syntax("types of the form ARRAY<...> do not exist here", text, position(token)));
+                return Err(syntax("types of the form ARRAY<...> are not supported", text, position(token)));
             }
             other => {
                 if *before != Token::Period && *other != Token::Period {
@@ -266,7 +266,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
     Ok(highest)
 }
 
-/// Takes a token that is no parenthesis into account.
+/// Updates the counters for a token that is not a parenthesis.
 fn count(token: &Token, level: &mut Level, now: &mut Shape) {
     let keyword = match token {
         Token::Word(word) => word.keyword,
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nests_is_not_simple() {
+    fn nested_statements_are_not_simple() {
         for text in [
             "",
             "?",
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_on_separate_lines_are_one() {
+    fn strings_on_separate_lines_are_joined() {
         let scanned = scan("SELECT 'abc'\n  'def' -- more\n'ghi'", &TextLimits::default()).unwrap();
         assert_eq!(scanned.tokens.len(), 2);
         assert_eq!(scanned.tokens[1].token, Token::SingleQuotedString("abcdefghi".into()));
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn wide_texts_pass() {
+    fn long_flat_statements_are_accepted() {
         let limits = TextLimits::default();
         assert!(scan(&format!("SELECT a FROM t WHERE a = 1{}", " OR a = 1".repeat(10_000)), &limits).is_ok());
         assert!(scan(&format!("INSERT INTO t VALUES (1, -1 + 2){}", ", (1, -1 + 2)".repeat(10_000)), &limits).is_ok());
@@ -512,6 +512,6 @@ mod tests {
         assert!(
             scan(&format!("BEGIN{}; COMMIT", "; UPDATE t SET v = v + 1 WHERE id = 1".repeat(1_000)), &limits).is_ok()
         );
-        assert!(scan(")))", &limits).is_ok(), "closing what was not open is the parser's to refuse");
+        assert!(scan(")))", &limits).is_ok(), "unbalanced parentheses are left to the parser");
     }
 }

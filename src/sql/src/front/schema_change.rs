@@ -1,4 +1,4 @@
-//! Schema statements carried out: names looked up, IF EXISTS and IF NOT EXISTS observed, the change proposed.
+//! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::check_text;
@@ -18,13 +18,13 @@ use std::time::Instant;
 /// The context that an action needs beside the present schema.
 #[derive(Default)]
 pub(super) struct Context {
-    /// The view that CREATE VIEW makes, which takes the engine to know.
+    /// The view for CREATE VIEW, which the caller builds with the engine's help.
     pub view: Option<View>,
     /// The schema before the ALTER TABLE that the action is a part of, if other parts come before it.
     pub original: Option<Arc<dyn Schema>>,
 }
 
-/// Carries out the statement. What IF EXISTS or IF NOT EXISTS makes needless is not an error.
+/// Executes an action. An action that IF EXISTS or IF NOT EXISTS skips is not an error.
 ///
 /// Errors: `AlreadyExists`, `NoSuchTable`, `NoSuchColumn`, `NoSuchIndex`, and those of `Cluster::change_schema`.
 pub(super) async fn run(
@@ -45,7 +45,7 @@ pub(super) async fn run(
     }
 }
 
-/// The errors that the statement says are none.
+/// The error codes that the action's IF EXISTS or IF NOT EXISTS suppresses.
 fn forgiven(action: &SchemaAction) -> &'static [Code] {
     use SchemaAction as A;
     match action {
@@ -77,7 +77,7 @@ fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<S
     Ok(match action {
         SchemaAction::CreateTable { table, .. } => {
             if names.schema.table(&table.name).is_some() {
-                return Err(already_exists(format!("table \"{}\" exists already", table.name)));
+                return Err(already_exists(format!("table \"{}\" already exists", table.name)));
             }
             SchemaChange::CreateTable { table: table.clone() }
         }
@@ -100,7 +100,7 @@ fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<S
             alter(&table, original.as_ref().unwrap_or(&table), alteration, names)?
         }
         SchemaAction::CreateView { replace, .. } => {
-            let view = context.view.ok_or_else(|| Error::internal("a view was not looked at"))?;
+            let view = context.view.ok_or_else(|| Error::internal("the view definition is missing"))?;
             SchemaChange::CreateView { view, replace: *replace }
         }
         SchemaAction::DropView { name, cascade, .. } => {
@@ -132,8 +132,8 @@ fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<S
 
 fn create_index(table: &Table, name: &Name, columns: &[Name], unique: bool, names: Names<'_>) -> Result<SchemaChange> {
     if table.indexes.iter().any(|index| index.name == name.text) {
-        let what = format!("index \"{}\" on table \"{}\" exists already", name.text, table.name);
-        return Err(error_at(Code::AlreadyExists, what, names.text, name.at));
+        let message = format!("index \"{}\" on table \"{}\" already exists", name.text, table.name);
+        return Err(error_at(Code::AlreadyExists, message, names.text, name.at));
     }
     let columns = names.columns(table, columns)?;
     let index = Index { id: 0, name: name.text.clone(), columns, unique };
@@ -181,7 +181,7 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: Names<'_>) 
 
 fn set_default(column: &Column, value: Option<&Expr>) -> Result<Alteration> {
     if matches!(column.generated, Some(Generated::Identity { .. })) {
-        let message = format!("column \"{}\" is an identity column: its numbers are its default", column.name);
+        let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let draft = value.map(|value| default_of(value, column.ty)).transpose().map_err(|mut error| {
@@ -226,8 +226,8 @@ fn drop_constraint(table: &Table, name: &Name, names: Names<'_>) -> Result<Schem
     }
     if !table.checks.iter().any(|check| check.name == name.text) {
         refuse_primary_key(table, name)?;
-        let what = format!("table \"{}\" has no constraint \"{}\"", table.name, name.text);
-        return Err(error_at(Code::NoSuchIndex, what, names.text, name.at));
+        let message = format!("table \"{}\" has no constraint \"{}\"", table.name, name.text);
+        return Err(error_at(Code::NoSuchIndex, message, names.text, name.at));
     }
     let alteration = Alteration::DropCheck { name: name.text.clone() };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
@@ -238,11 +238,11 @@ fn refuse_primary_key(table: &Table, name: &Name) -> Result<()> {
     if table.key_name().as_ref() != Some(&name.text) {
         return Ok(());
     }
-    let message = format!("\"{}\" is the primary key of table \"{}\", which can not be changed", name.text, table.name);
-    Err(Error::new(Code::Unsupported, message).with_hint("make another table and INSERT ... SELECT into it"))
+    let message = format!("\"{}\" is the primary key of table \"{}\", which cannot be changed", name.text, table.name);
+    Err(Error::new(Code::Unsupported, message).with_hint("create another table and INSERT ... SELECT into it"))
 }
 
-/// The table that has an index of this name: the one that is given, or any.
+/// Finds the table that has this index: `table` if it is given, otherwise any table.
 ///
 /// Errors: `NoSuchTable`, `NoSuchIndex`; `Unsupported` for a primary key.
 fn table_of_index(index: &Name, table: Option<&Name>, names: Names<'_>) -> Result<Arc<Table>> {

@@ -1,4 +1,4 @@
-//! `INTERVAL(2) '...'`: the parser forgets how many digits of the seconds were asked for, and keeps them behind the text.
+//! Rewrites `INTERVAL(2) '...'`. The parser drops a precision before the string, but keeps one that follows it.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 

@@ -1,9 +1,10 @@
-//! Passwords in the texts of statements, which nobody may see who reads errors, logs or lists of statements.
+//! Masks passwords in SQL text, so that they never appear in errors, logs or statement lists.
 //!
-//! A text is read with the parser's tokenizer, so comments and literals are never taken for statements. It may hold a
-//! password if it is about users, in the body of a block or routine too, and also when it is mistyped: `ALTER USR a
-//! PASSWORD '...'` is such a text, and a query of a column called password is not. Its literals are masked then. Its
-//! statements stay readable, so that none can be hidden from the audit by looking like one about users.
+//! The text is read with the parser's tokenizer, so comments and literals are never mistaken for statements. It may
+//! contain a password if it has a statement about users, even a mistyped one or one in the body of a block or routine:
+//! `ALTER USR a PASSWORD '...'` qualifies, and a query of a column called password does not. All literals of such a
+//! text are masked. Its statements stay readable, so that no statement can evade the audit by resembling one about
+//! users.
 
 use crate::front::parse::word_is;
 use crate::syntax::dialect::PicodataDialect;
@@ -33,17 +34,17 @@ const WITHOUT: [&str; 14] = [
 const BEFORE_STATEMENT: [&str; 6] = ["begin", "then", "else", "loop", "explain", "analyze"];
 /// Words that a password follows.
 const BEFORE_PASSWORD: [&str; 2] = ["password", "identified"];
-/// How deep literals are read as statements: the body of a block, and a statement that it builds.
+/// The maximum depth at which literals are read as SQL: the body of a block, and a statement that the body builds.
 const DEPTH_MAX: usize = 2;
 
-/// A text with its tokens, as far as it has any.
+/// SQL text with the tokens that could be read from it.
 struct Lexed<'a> {
     text: &'a str,
     /// Without white space and comments.
     tokens: Vec<TokenWithSpan>,
     /// The bytes of each token.
     ranges: Vec<Range<usize>>,
-    /// Where the tokens end: before the end of the text when a literal or a comment is not closed.
+    /// The offset at which the tokens end. It is before the end of the text when a literal or a comment is not closed.
     end: usize,
 }
 
@@ -129,8 +130,8 @@ impl<'a> Lexed<'a> {
 
     /// The text with its secrets masked; adds them to `secrets`.
     fn masked(&self, is_body: bool, secrets: &mut Vec<String>) -> String {
-        // A text that begins with a statement about users runs nothing else, so all of its end can go: a password
-        // with wrong quotes is several tokens.
+        // A text that begins with a statement about users runs nothing else, so its whole tail can be cut off. This
+        // matters because a wrongly quoted password is several tokens.
         let mut may_cut = !is_body && !self.tokens.is_empty() && self.begins_user_statement(0);
         let (mut shown, mut copied, mut end) = (String::new(), 0, self.end);
         for (at, range) in self.ranges.iter().enumerate() {
@@ -164,18 +165,18 @@ impl<'a> Lexed<'a> {
     }
 }
 
-/// Whether a text may hold a password, and is to be forgotten as soon as it was carried out.
+/// Whether SQL text may contain a password, and so must not be kept after execution.
 pub fn has_secret(text: &str) -> bool {
     Lexed::new(text).is_about_users(0)
 }
 
-/// The text as it may be shown. Takes time in proportion to its length.
+/// Returns the SQL text with any passwords masked. Runs in linear time.
 pub fn shown(text: &str) -> String {
     let lexed = Lexed::new(text);
     if lexed.is_about_users(0) { lexed.masked(false, &mut Vec::new()) } else { text.to_owned() }
 }
 
-/// An error of a statement, without the excerpt of its text if that may hold a password.
+/// Removes the SQL excerpt from an error if the statement may contain a password.
 pub fn without_excerpt(text: &str, error: Error) -> Error {
     match error.message.split_once('\n') {
         Some((first, _)) if has_secret(text) => Error { message: first.to_owned(), ..error.clone() },
@@ -183,9 +184,9 @@ pub fn without_excerpt(text: &str, error: Error) -> Error {
     }
 }
 
-/// The same for an error of the parser, which also quotes the token that it did not expect.
+/// Like `without_excerpt`, for a parser error, which also quotes the unexpected token.
 pub fn hide(text: &str, error: Error) -> Error {
-    // It quotes no token, and its text may be too long to be read.
+    // This error quotes no token, and its SQL text may be too long to tokenize.
     if error.code == Code::LimitExceeded {
         return without_excerpt(text, error);
     }
@@ -195,7 +196,7 @@ pub fn hide(text: &str, error: Error) -> Error {
     }
     let shown = lexed.masked(false, &mut secrets);
     let first = error.message.lines().next().unwrap_or_default();
-    // Whatever stands in quotes or between blanks may be the password, and the error may name it.
+    // Any part between quotes or spaces may be the password, and the error may quote it.
     let is_named = |part: &str| part.len() > 1 && !is_word(part) && first.contains(part);
     let mut parts = secrets.iter().flat_map(|secret| secret.split(|c: char| "'\"$".contains(c) || c.is_whitespace()));
     let message = match parts.any(is_named) {
@@ -205,7 +206,7 @@ pub fn hide(text: &str, error: Error) -> Error {
     Error { message, ..error }
 }
 
-/// Words that errors use, and that stand in such statements.
+/// Whether this is a keyword of user statements, which errors may mention.
 fn is_word(part: &str) -> bool {
     const WORDS: [&str; 20] = [
         "using",
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_shown_whole() {
+    fn statements_without_passwords_are_not_masked() {
         for text in [
             "SELECT password, created FROM users WHERE role = 'x'",
             "SELECT role FROM t WHERE a = 'x'",
@@ -282,13 +283,13 @@ mod tests {
     }
 
     #[test]
-    fn no_statement_hides_behind_one_that_looks_like_a_password() {
+    fn masking_does_not_hide_later_statements() {
         let text = "DO $$ BEGIN PERFORM CASE WHEN true THEN alter END, password 'x' FROM q; DELETE FROM t; END $$";
         assert!(shown(text).contains("FROM q; DELETE FROM t;"), "{}", shown(text));
     }
 
     #[test]
-    fn errors_name_no_password() {
+    fn errors_do_not_contain_the_password() {
         let text = "ALTER USER a PASSWORD 'geheim' geheim2";
         let error = |message: &str| Error::new(Code::Syntax, message);
         let with_excerpt = "odd at line 1\n  ALTER USER a PASSWORD 'geheim'\n ^";
@@ -300,7 +301,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_shown(text in "(CREATE |USER |PASSWORD |DO |'|\\$\\$|\"|;|/\\*|\\*/|--|\r|\n|\u{e4}|x ){0,14}") {
+        fn any_text_can_be_masked(text in "(CREATE |USER |PASSWORD |DO |'|\\$\\$|\"|;|/\\*|\\*/|--|\r|\n|\u{e4}|x ){0,14}") {
             prop_assert!(has_secret(&text) || shown(&text) == text);
             prop_assert!(shown(&text).len() <= 4 * text.len() + 3);
         }

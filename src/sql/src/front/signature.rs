@@ -1,7 +1,7 @@
-//! A routine as DROP, ALTER and GRANT name it: `FUNCTION fee(a INT, INT)`.
+//! A routine reference in DROP, ALTER and GRANT, such as `FUNCTION fee(a INT, INT)`.
 //!
-//! There is one routine of a name, so the kind and the types choose nothing. They still have to match: a statement that
-//! was written for another form of the routine must not act on this one.
+//! Routines cannot be overloaded, so the name alone identifies one. The kind and the types must still match: a
+//! statement that was written for another version of the routine must not act on this one.
 
 use crate::cluster::Schema;
 use crate::front::parse::Source;
@@ -23,7 +23,7 @@ pub struct RoutineName {
 }
 
 impl RoutineName {
-    /// Parses the types behind a name; `word` is PROCEDURE, FUNCTION or ROUTINE.
+    /// Parses the parameter types after a name; `word` is PROCEDURE, FUNCTION or ROUTINE.
     pub(super) fn parse(source: &mut Source, word: &str, text: String) -> Result<Self> {
         let kind = match word {
             "PROCEDURE" => Some(RoutineKind::Procedure),
@@ -44,7 +44,8 @@ impl RoutineName {
         Ok(Self { text, kind, types: Some(types) })
     }
 
-    /// Checks the routine of this name. If there is none, the catalog says so.
+    /// Checks that the routine of this name has this kind and these types. A missing routine is left for the catalog to
+    /// report.
     ///
     /// Errors: `NoSuchFunction` when it has other parameters; `InvalidStatement` when it is of the other kind.
     pub(super) fn check(&self, schema: &dyn Schema) -> Result<()> {
@@ -84,7 +85,7 @@ fn parameter_type(parser: &mut Parser) -> Result<DataType, ParserError> {
     Ok(ty)
 }
 
-/// Lengths and precisions do not count, and VARCHAR without a length is TEXT.
+/// Whether two types match. Lengths and precisions are ignored, and VARCHAR matches TEXT.
 fn is_same(written: &DataType, known: ColumnType) -> bool {
     let family = |ty| discriminant(&if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty });
     column_type(written).is_ok_and(|written| family(written) == family(known))

@@ -1,7 +1,7 @@
-//! What a text asks for, once it has been parsed: our own statements around the parser's queries and expressions.
+//! The parsed form of a statement: our own statement types around sqlparser's queries and expressions.
 //!
-//! Names are folded (lower case unless they were quoted) and know their place in the text. Nothing here has been
-//! checked against the schema yet.
+//! Names are folded to lower case unless they were quoted, and carry their position in the SQL text. Nothing here has
+//! been checked against the schema yet.
 
 use crate::front::signature::RoutineName;
 use crate::syntax::Name;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
     Query(Box<Query>),
-    /// What is explained is never an EXPLAIN or a schema change.
+    /// The inner statement is never an EXPLAIN or DDL.
     Explain {
         analyze: bool,
         statement: Box<Statement>,
@@ -28,13 +28,13 @@ pub enum Statement {
     Access(AccessStatement),
     Placement(PlacementStatement),
     Call(Call),
-    /// `DO $$ ... $$`: a procedure without a name.
+    /// `DO $$ ... $$`: an anonymous procedure.
     Do(Arc<Routine>),
-    /// `BEGIN; ...; COMMIT`: none of them is one itself.
+    /// `BEGIN; ...; COMMIT`. Transactions do not nest.
     Transaction(Vec<Statement>),
 }
 
-/// CALL of a procedure. Arguments with the parameter's name come last.
+/// CALL of a procedure. Named arguments come last.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
     pub name: Name,
@@ -51,7 +51,7 @@ pub struct Insert {
     pub on_conflict: OnConflict,
     /// The columns of `ON CONFLICT (...)`, which have to be the primary key.
     pub conflict_target: Option<Vec<Name>>,
-    /// `OVERRIDING SYSTEM VALUE`: columns that are GENERATED ALWAYS take what is given.
+    /// `OVERRIDING SYSTEM VALUE`: GENERATED ALWAYS columns accept the given values.
     pub overriding: bool,
     pub returning: Option<Vec<SelectItem>>,
 }
@@ -65,13 +65,14 @@ pub enum InsertSource {
     Query(Box<Query>),
 }
 
-/// What happens to a row whose primary key is there already.
+/// The action for a row whose primary key already exists.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OnConflict {
     Fail,
     Skip,
     Replace,
-    /// `DO UPDATE SET ... [WHERE ...]`, over the row that is there and `excluded`, the one that was to be inserted.
+    /// `DO UPDATE SET ... [WHERE ...]`. Expressions see the existing row and `excluded`, the row proposed for
+    /// insertion.
     Update {
         assignments: Vec<Assignment>,
         selection: Option<Box<Expr>>,
@@ -83,7 +84,7 @@ pub type Assignment = (Name, Option<Expr>);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Update {
-    /// What the expressions may read by names of its own.
+    /// Common table expressions that the expressions may read.
     pub with: Option<With>,
     pub table: Name,
     pub alias: Option<Name>,
@@ -96,7 +97,7 @@ pub struct Update {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delete {
-    /// What the condition may read by names of its own.
+    /// Common table expressions that the condition may read.
     pub with: Option<With>,
     pub table: Name,
     pub alias: Option<Name>,
@@ -113,17 +114,17 @@ pub struct PlacementStatement {
     /// WAIT APPLIED GLOBALLY: it returns when the rows have moved.
     pub waits: bool,
     pub timeout_ms: Option<u64>,
-    /// EXPLAIN: it only says what would move.
+    /// EXPLAIN: only reports which rows would move.
     pub is_dry_run: bool,
 }
 
-/// A change of users, roles or rights.
+/// A change of users, roles or privileges.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccessStatement {
     pub change: AccessChange,
-    /// What the verifiers of `change` are to be made of.
+    /// The password from which the verifiers of `change` are computed.
     pub password: Option<Password>,
-    /// DROP OWNED: what these roles own is dropped before `change`; whether with CASCADE.
+    /// Set for DROP OWNED, which drops the roles' objects before `change`; true with CASCADE.
     pub drops_owned: Option<bool>,
     /// The routines that `change` names, whose parameter types have to match.
     pub routines: Vec<RoutineName>,
@@ -135,11 +136,11 @@ impl From<AccessChange> for AccessStatement {
     }
 }
 
-/// A password in a statement. It is not shown.
+/// A password in a statement. Its `Debug` output hides the value.
 #[derive(Clone, PartialEq)]
 pub struct Password {
     pub text: String,
-    /// The parameter that it is in, from 0, in place of `text`.
+    /// The index, from 0, of the parameter that holds the password instead of `text`.
     pub parameter: Option<usize>,
     /// USING scram-sha-256: no other verifier is kept.
     pub scram_only: bool,
@@ -157,19 +158,19 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Schema changes and how long each may take.
+/// One or more DDL statements and their timeout.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SchemaStatement {
     /// The changes of all statements of the text, which take effect together.
     pub actions: Vec<SchemaAction>,
     /// The timeout of `OPTION (TIMEOUT = s)`.
     pub timeout_ms: Option<u64>,
-    /// Whether the text is one DROP, of however many things.
+    /// Whether the text is a single DROP statement, of any number of objects.
     pub is_one_drop: bool,
 }
 
 impl SchemaStatement {
-    /// Adds the next statement of the text. The longest timeout is that of all.
+    /// Appends the next statement of the text. The longest timeout applies to all of them.
     pub(super) fn append(&mut self, next: SchemaStatement) {
         self.actions.extend(next.actions);
         self.timeout_ms = self.timeout_ms.max(next.timeout_ms);
@@ -184,13 +185,13 @@ pub enum SchemaAction {
         table: Table,
         if_not_exists: bool,
     },
-    /// What `CREATE TABLE ... AS query` makes is known when the types of the query's columns are.
+    /// `CREATE TABLE ... AS query`. The definition is built later, when the query's column types are known.
     CreateTableAs {
         name: Name,
         if_not_exists: bool,
         /// The columns' names; empty: as the query names them.
         columns: Vec<Name>,
-        /// What is behind the columns of a CREATE TABLE, as text.
+        /// The table clauses that follow the column list, as SQL text.
         clauses: String,
         query: Box<Query>,
         with_data: bool,
@@ -288,17 +289,17 @@ pub enum AlterDraft {
 pub(super) struct ColumnDraft {
     pub name: Name,
     pub ty: ColumnType,
-    /// None: nothing was written.
+    /// None when neither NULL nor NOT NULL was written.
     pub nullable: Option<bool>,
     pub default: Option<DefaultDraft>,
-    /// Whether the column is the primary key, and then the name of that constraint, where it has one.
+    /// `Some` if the column is the primary key, with the constraint's optional name.
     pub primary: Option<Option<Name>>,
     /// The same for UNIQUE.
     pub unique: Option<Option<Name>>,
     pub checks: Vec<(Option<Name>, Expr)>,
 }
 
-/// A default as it was written: one value for all rows, or another one for each.
+/// A column default: a constant, or a value generated for each row.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum DefaultDraft {
     Constant(Value),
@@ -322,7 +323,7 @@ pub(super) enum DistributionDraft {
 }
 
 impl Statement {
-    /// What the statement is called in messages.
+    /// The statement's name in messages.
     pub fn kind(&self) -> &'static str {
         match self {
             Statement::Query(_) => "SELECT",

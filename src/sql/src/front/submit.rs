@@ -1,4 +1,4 @@
-//! `INSERT INTO _pico_task`: each row becomes the options of `picodata.task.submit`.
+//! Implements `INSERT INTO _pico_task`: each row becomes the options of a `picodata.task.submit`.
 
 use crate::cluster::Schema;
 use crate::front::execute::{Answer, Execution, RowSet};
@@ -13,7 +13,7 @@ use model::{Code, Column, Distribution, Engine, Error, Result, Table, TableState
 use sqlparser::ast::{Expr, SelectItem};
 use std::sync::Arc;
 
-/// What can be given. All but `on_table` have the names of their options.
+/// The columns that can be inserted. All but `on_table` are named after their options.
 const COLUMNS: [(&str, ColumnType); 14] = [
     ("task", Text),
     ("on_table", Text),
@@ -30,7 +30,7 @@ const COLUMNS: [(&str, ColumnType); 14] = [
     ("expires", Double),
     ("remember", Double),
 ];
-/// Tasks of one statement or transaction, which one master writes without a pause.
+/// The maximum number of tasks per statement or transaction, because one master writes them all without yielding.
 const TASKS_MAX: usize = 1_000;
 
 /// The statement, if it submits tasks.
@@ -44,7 +44,7 @@ pub(super) fn submits(insert: &Insert, schema: &dyn Schema) -> bool {
 }
 
 impl Execution<'_> {
-    /// Checks the clauses and columns of a submission, and computes nothing.
+    /// Validates the clauses and columns of a submission without evaluating anything.
     ///
     /// Errors: those of INSERT; `Unsupported`.
     pub(super) fn check_submission(&self, statement: &Statement, insert: &Insert) -> Result<()> {
@@ -54,7 +54,7 @@ impl Execution<'_> {
         self.changer(statement).inserted_into(Arc::new(shape()), insert, &names).map(|_| ())
     }
 
-    /// Appends the MessagePack options of each task; returns how many they are.
+    /// Appends the MessagePack options of each task; returns the number of tasks.
     ///
     /// Errors: those of INSERT; `Unsupported`; `LimitExceeded`.
     pub(super) async fn tasks_of(
@@ -70,8 +70,8 @@ impl Execution<'_> {
         let rows = changer.given(insert, inserted.columns.len(), inserted.rows).await?;
         let count = rows.len();
         if tasks.len() + count > TASKS_MAX {
-            let message = format!("a statement or transaction submits {TASKS_MAX} tasks at most");
-            return Err(Error::new(Code::LimitExceeded, message).with_hint("submit them in parts"));
+            let message = format!("a statement or transaction can submit at most {TASKS_MAX} tasks");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("submit them in smaller batches"));
         }
         for row in rows {
             tasks.push(options(&inserted.columns, row)?);
@@ -88,15 +88,15 @@ fn check_clauses(insert: &Insert) -> Result<()> {
     let (rule, hint) = match () {
         () if insert.columns.is_none() => ("has to name its columns", "such as (task, on_table, key, args)"),
         () if insert.on_conflict != OnConflict::Fail => {
-            ("has no ON CONFLICT", "the column idempotency_key keeps a task from doubling")
+            ("does not support ON CONFLICT", "use the column idempotency_key to prevent duplicates")
         }
-        () if !returns_id => ("can return only id", "picodata.task.get(id) has the rest"),
+        () if !returns_id => ("can return only id", "picodata.task.get(id) returns the other fields"),
         () => return Ok(()),
     };
     Err(Error::new(Code::Unsupported, format!("INSERT INTO {TASKS} {rule}")).with_hint(hint))
 }
 
-/// The columns as a table, for reading the statement.
+/// A table definition with these columns, against which the INSERT is resolved.
 fn shape() -> Table {
     Table {
         id: 0,

@@ -1,4 +1,4 @@
-//! Better errors for statements that the parser has refused, where its own message points to the wrong cause.
+//! Improves syntax errors where the parser's own message points to the wrong cause.
 
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser};
@@ -7,9 +7,9 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// Subqueries inside one another that are parsed again to find an error.
+/// The maximum depth of nested subqueries that are reparsed to find an error.
 const SUBQUERIES_MAX: usize = 4;
-/// Tokens behind SEARCH or CYCLE among which the SET of that clause is looked for.
+/// The number of tokens after SEARCH or CYCLE that are searched for the clause's SET.
 const CYCLE_TOKENS_MAX: usize = 32;
 
 /// The error to report for a statement at which `parser` has stopped.
@@ -30,7 +30,7 @@ fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
     }
 }
 
-/// The refusal of a feature that the tokens begin with, and that the parser knows in some forms only or not at all.
+/// Returns an `Unsupported` error if the tokens begin with a feature that the parser knows only partly or not at all.
 fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
     use Keyword as K;
     let refuse = |what: &str, hint: &str| {
@@ -61,10 +61,10 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
 
 const JSON_KEYS: &str = "? stands for a parameter; write value -> 'key' IS NOT NULL";
 pub(super) const NO_LOCKS: &str =
-    "no statement holds a lock; to take rows that nobody else gets, use DELETE or UPDATE with RETURNING";
+    "no statement holds a lock; to claim rows exclusively, use DELETE or UPDATE with RETURNING";
 
-/// The error of the subquery in which the parser has stopped. When a subquery in FROM has one, the parser drops it, reads
-/// the parenthesis again as a join of a table called SELECT, and reports why that fails.
+/// Returns the error of the subquery in which the parser stopped. For a subquery in FROM, the parser discards the real
+/// error, rereads the parenthesis as a join of a table called SELECT, and reports why that fails.
 fn in_subquery(text: &str, mut tokens: &[TokenWithSpan], mut stopped: usize, recursion_max: usize) -> Option<Error> {
     let mut found = None;
     for _ in 0..SUBQUERIES_MAX {
@@ -81,7 +81,7 @@ fn in_subquery(text: &str, mut tokens: &[TokenWithSpan], mut stopped: usize, rec
     found
 }
 
-/// Where the innermost subquery begins whose parenthesis is still open before the token at `stopped`.
+/// Returns the start of the innermost subquery whose parenthesis is still open at the token `stopped`.
 fn open_subquery(tokens: &[TokenWithSpan], stopped: usize) -> Option<usize> {
     let mut open = Vec::new();
     for (at, token) in tokens.iter().enumerate().take(stopped) {

@@ -1,4 +1,4 @@
-//! What texts mean, which are refused and how, and that no text does harm.
+//! Parser tests: the meaning of statements, the errors for invalid ones, and robustness against arbitrary input.
 
 use super::*;
 use crate::front::statement::{InsertSource, OnConflict, SchemaAction};
@@ -71,7 +71,7 @@ fn checks_are_named_as_postgresql_names_them() {
 }
 
 #[test]
-fn transactions_are_taken_apart() {
+fn transactions_are_split_into_statements() {
     let Statement::Transaction(statements) = statement(
         "BEGIN WORK; SELECT 'a;b'; ; DELETE FROM t WHERE a = 1; INSERT INTO t VALUES (1) ON CONFLICT DO REPLACE; END;",
     ) else {
@@ -173,10 +173,10 @@ fn every_spelling_of_a_type_is_understood() {
 }
 
 #[test]
-fn bad_definitions_are_refused_by_name() {
+fn invalid_definitions_get_specific_errors() {
     let table = |rest: &str| format!("CREATE TABLE t (a INT PRIMARY KEY, {rest}");
     for (text, code, what) in [
-        ("CREATE TABLE t (a INT NULL) DISTRIBUTED BY (a)".into(), Code::InvalidStatement, "can not be NULL"),
+        ("CREATE TABLE t (a INT NULL) DISTRIBUTED BY (a)".into(), Code::InvalidStatement, "cannot be NULL"),
         ("CREATE TABLE t".into(), Code::Syntax, "columns in parentheses"),
         (
             "CREATE TABLE t (a INT PRIMARY KEY, b INT PRIMARY KEY)".into(),
@@ -203,9 +203,13 @@ fn bad_definitions_are_refused_by_name() {
         (table("b INT) USING rocksdb"), Code::Syntax, "memtx or vinyl"),
         (table("b INT) USING memtx USING vinyl"), Code::Syntax, "twice"),
         (table("b INT) OPTION (TIMEOUT = 0)"), Code::InvalidStatement, "TIMEOUT"),
-        (table("b INT) WITH (x = 1)"), Code::InvalidStatement, "no option \"x\""),
-        (table("b INT) WITH (durability = 'sometimes')"), Code::InvalidStatement, "'sometimes' is no durability"),
-        (table("b INT) WITH (durability = 'local', x = 1)"), Code::InvalidStatement, "one too many"),
+        (table("b INT) WITH (x = 1)"), Code::InvalidStatement, "unknown table option \"x\""),
+        (
+            table("b INT) WITH (durability = 'sometimes')"),
+            Code::InvalidStatement,
+            "'sometimes' is not a valid durability",
+        ),
+        (table("b INT) WITH (durability = 'local', x = 1)"), Code::InvalidStatement, "unexpected extra option"),
         ("CREATE INDEX i ON t (lower(a))".into(), Code::Unsupported, "lower(a)"),
         ("CREATE INDEX i ON t USING hash (a)".into(), Code::Unsupported, "USING TREE"),
         ("DROP SEQUENCE a, b CASCADE".into(), Code::Unsupported, "CASCADE"),
@@ -217,7 +221,7 @@ fn bad_definitions_are_refused_by_name() {
 }
 
 #[test]
-fn changes_are_taken_over_whole() {
+fn dml_statements_keep_all_their_clauses() {
     let Statement::Insert(insert) =
         statement("INSERT INTO T (A, b) VALUES (?, DEFAULT), (1, 2) ON CONFLICT (a) DO REPLACE")
     else {
@@ -242,7 +246,7 @@ fn changes_are_taken_over_whole() {
 }
 
 #[test]
-fn what_we_do_not_have_says_so() {
+fn unimplemented_statements_fail_as_unsupported() {
     for text in [
         "INSERT INTO t VALUES (1) ON CONFLICT ON CONSTRAINT c DO NOTHING",
         "BEGIN",
@@ -259,7 +263,7 @@ fn what_we_do_not_have_says_so() {
 }
 
 #[test]
-fn syntax_errors_show_the_place() {
+fn syntax_errors_show_the_position() {
     for (text, place) in [
         ("SELECT * FORM t", "line 1, column 15"),
         ("SELECT *\nFROM t WHERE", "line 2, column 13"),
@@ -282,7 +286,7 @@ fn syntax_errors_show_the_place() {
 }
 
 #[test]
-fn deep_and_long_texts_end_in_an_answer_or_a_clear_error() {
+fn deep_and_long_statements_parse_or_fail_cleanly() {
     let nested = |depth: usize| format!("SELECT {}1{}", "(".repeat(depth), ")".repeat(depth));
     assert!(parse(&nested(30)).is_ok());
     assert_eq!(refused(&nested(100)).code, Code::LimitExceeded);
@@ -291,23 +295,23 @@ fn deep_and_long_texts_end_in_an_answer_or_a_clear_error() {
     assert!(parse(&format!("SELECT * FROM t WHERE a = 0{}", " AND a = 1 OR b = 2".repeat(9_000))).is_ok());
     assert!(parse(&format!("SELECT 1{}", " + 1".repeat(4_000))).is_ok());
     assert!(parse(&format!("SELECT 1{}", " UNION ALL SELECT 1".repeat(1_000))).is_ok());
-    // What is put in between the tokens costs as much for many as for one.
+    // Inserting tokens takes linear time, however many insertions there are.
     assert!(parse(&format!("SELECT 1{}", ", trim(FROM a)".repeat(30_000))).is_ok());
     // Each column would get a copy of the query.
     let pair = |n: usize| (vec!["a"; n].join(", "), vec!["1"; n].join(", "));
     let set = |(names, values): (String, String)| format!("UPDATE t SET ({names}) = (SELECT {values})");
     assert!(parse(&set(pair(400))).is_ok());
     assert_eq!(refused(&set(pair(50_000))).code, Code::LimitExceeded);
-    // Each constraint is named after a look at all others, each column of a key is looked for among all.
+    // Naming constraints and resolving key columns take quadratic time, so their numbers are limited first.
     let checks = ", CHECK (a > 0)".repeat(20_000);
     assert_eq!(refused(&format!("CREATE TABLE t (a INT PRIMARY KEY{checks})")).code, Code::InvalidStatement);
     let columns: Vec<String> = (0..60_000).map(|at| format!("c{at}")).collect();
     let table =
         format!("CREATE TABLE t ({} INT, PRIMARY KEY ({}))", columns.join(" INT, "), columns[..10_000].join(", "));
     assert_eq!(refused(&table).code, Code::InvalidStatement);
-    // A partial tree is dropped when the text ends badly.
+    // The partial tree is dropped safely after a syntax error at the end.
     assert_eq!(refused(&format!("SELECT * FROM t WHERE a = 0{} OR", " OR a = 1".repeat(19_000))).code, Code::Syntax);
-    // What the parser reads in two ways would take it years; these end at once.
+    // These ambiguous constructs would take the parser years; they must fail at once.
     for text in ["SELECT * FROM (", "SELECT position(", "SELECT interval ", "(SELECT * FROM (("] {
         assert_eq!(refused(&text.repeat(40)).code, Code::LimitExceeded, "{text}");
     }
@@ -333,7 +337,7 @@ fn long_chains_become_shallow() {
     assert_eq!(depth(&select.selection.unwrap()), 15);
 }
 
-/// Words and signs that statements are made of.
+/// The words and symbols from which random statements are built.
 const VOCABULARY: &str = r#"SELECT FROM WHERE INSERT INTO VALUES UPDATE SET DELETE AND OR NOT NULL IN IS BETWEEN LIKE CASE
     WHEN THEN ELSE END UNION ALL EXCEPT JOIN ON LEFT USING GROUP BY ORDER LIMIT WITH AS CREATE TABLE INDEX DROP EXPLAIN
     ANALYZE DISTRIBUTED GLOBALLY PRIMARY KEY INT TEXT DEFAULT CONFLICT DO NOTHING REPLACE EXISTS CAST INTERVAL DATE ARRAY OVER
@@ -367,7 +371,7 @@ proptest! {
     }
 
     #[test]
-    fn simple_texts_are_what_they_seem(text in vocabulary()) {
+    fn simple_statements_are_queries_or_dml(text in vocabulary()) {
         if is_simple(&text) && let Ok(parsed) = parse(&text) {
             prop_assert!(matches!(parsed.statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)));
         }

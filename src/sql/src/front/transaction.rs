@@ -1,7 +1,8 @@
-//! `BEGIN; ...; COMMIT` in one text: statements on keys that all live on one replicaset, run there as one transaction.
+//! Executes `BEGIN; ...; COMMIT` sent as one SQL text. All its keys must be on one replicaset, which runs it as one
+//! transaction.
 //!
-//! Nothing is read before the transaction begins: each statement is a point statement, whose operation the storage runs
-//! in its turn, so a statement sees what those before it did, and no other client sees a part of it.
+//! Nothing is read before the transaction begins. Each statement is a point statement, and the storage runs their
+//! operations in order, so a statement sees the effects of the earlier ones and no other client sees a partial result.
 
 use crate::cluster::Operation;
 use crate::front::execute::{Answer, Execution, RowSet};
@@ -18,17 +19,17 @@ use model::{Code, Distribution, Error, Result, Value};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-/// One statement on its way.
+/// One statement of the transaction, bound to its parameters.
 enum Part<'s> {
     Rows(Box<PointPlan>, Box<BoundPlan>),
-    /// With the positions of its tasks among those of the transaction.
+    /// A task submission, with the positions of its tasks among those of the transaction.
     Tasks(&'s Insert, Range<usize>),
 }
 
 /// Runs the statements as one transaction; returns the result of each.
 ///
-/// Errors: `Unsupported` for statements that are on no key, `InvalidStatement` for keys on several replicasets, and what
-/// any statement fails with; then nothing was changed.
+/// Errors: `Unsupported` for a statement that is not a point statement, `InvalidStatement` for keys on several
+/// replicasets, and the error of any statement; nothing is changed in these cases.
 pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> Result<Vec<Answer>> {
     let &Execution { cluster, params, deadline, .. } = execution;
     let schema = cluster.schema();
@@ -75,16 +76,16 @@ pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> 
 
 fn not_on_keys(number: usize, statement: &Statement) -> Error {
     let message =
-        format!("statement {} of the transaction ({}) is none that a transaction takes", number + 1, statement.kind());
+        format!("statement {} of the transaction ({}) is not allowed in a transaction", number + 1, statement.kind());
     Error::new(Code::Unsupported, message).with_hint(
         "a transaction takes SELECT of columns, UPDATE and DELETE with the whole primary key in WHERE, and INSERT of literals \
          and parameters, of sharded tables, without RETURNING; UPDATE sets constants, or adds them to columns that are NOT NULL",
     )
 }
 
-/// Consumes the answers to the operations of one statement, and returns its result.
+/// Reads the responses to the operations of one statement, and returns its result.
 ///
-/// Errors: what an operation was refused with.
+/// Errors: the error of a rejected operation.
 pub fn answer(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>) -> Result<Answer> {
     let (mut rows, mut count, mut changed) = (Vec::new(), 0, 0);
     for _ in 0..bound.len() {

@@ -1,8 +1,8 @@
-//! Views in queries: each gives way to its own query, in parentheses and under its name.
+//! Expands views: each reference is replaced by the view's query, as a subquery with the view's name.
 //!
-//! Names follow their scopes: a common table expression hides a view of its name, but not inside the view. What a view
-//! reads is read as it was meant when the view was made: its text has every name in full, so that a table may grow, and its
-//! tables are qualified here, so that no name of the outer query can come between.
+//! A common table expression hides a view of the same name, but does not affect names inside a view. A view keeps the
+//! meaning that it had when it was created: its stored SQL has all column names qualified, so tables may gain columns,
+//! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
 use crate::cluster::Schema;
 use crate::front::change::{quoted, template};
@@ -19,12 +19,12 @@ use sqlparser::ast::{
 };
 use std::collections::BTreeSet;
 
-/// Views in one statement, those in views included.
+/// The maximum number of view references in one statement, including nested ones.
 const EXPANSIONS_MAX: usize = 1_000;
-/// The bytes that their texts may have together: each is parsed as often as it is read.
+/// The maximum total size of their SQL. A view is parsed once for each reference.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
-/// Puts the queries of views in place of their names, and what functions say in place of their calls.
+/// Replaces references to views with their queries, and attaches the queries of functions to their calls.
 ///
 /// Errors: `LimitExceeded` for too many or too deep views; those of `function::expand`.
 pub(super) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
@@ -47,7 +47,7 @@ pub(super) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// Calls `on_table` for each table or view in FROM, but for common table expressions and `information_schema`.
+/// Calls `on_table` for each table or view in FROM, except common table expressions and `information_schema`.
 ///
 /// Errors: `NoSuchTable` for a schema that does not exist; those of `on_table`.
 pub(super) fn walk_tables(
@@ -58,9 +58,9 @@ pub(super) fn walk_tables(
 }
 
 struct Walker<F> {
-    /// Names of the common table expressions that the place can see.
+    /// The names of the common table expressions that are in scope.
     scopes: Vec<Vec<String>>,
-    /// WITH clauses of the queries around, which have been walked already.
+    /// The WITH clauses of the enclosing queries, detached because they have been walked already.
     held: Vec<Option<With>>,
     on_table: F,
 }
@@ -106,11 +106,11 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> Change for Walker<F> {
     }
 }
 
-/// Says that a name in FROM is a table's, whatever the query calls so.
+/// Schema-qualifies a table in FROM, so that no common table expression can hide it.
 pub(super) fn qualify(factor: &mut TableFactor, name: &str) {
     let TableFactor::Table { name: written, alias, .. } = factor else { return };
     if written.0.len() == 1 {
-        // Without one, `t.*` is of no table any more.
+        // Without an alias, `t.*` would no longer match the table.
         alias.get_or_insert_with(|| TableAlias { explicit: true, name: quoted(name), columns: Vec::new(), at: None });
         written.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
     }
@@ -124,7 +124,7 @@ struct Expansion<'a> {
 }
 
 impl Expansion<'_> {
-    /// A table in FROM, `depth` views deep, becomes the query that it stands for if it is a view.
+    /// Replaces a FROM item with its query if it is a view. `depth` is the number of enclosing views.
     fn replace(&mut self, factor: &mut TableFactor, name: &str, depth: usize) -> Result<()> {
         let TableFactor::Table { alias, .. } = &mut *factor else { return Ok(()) };
         let Some(view) = self.schema.view(name) else {
@@ -135,7 +135,7 @@ impl Expansion<'_> {
         };
         let too_many = |message: String| Err(Error::new(Code::LimitExceeded, message));
         if depth >= VIEW_DEPTH_MAX {
-            return too_many(format!("views over views are at most {VIEW_DEPTH_MAX} deep"));
+            return too_many(format!("views can be nested at most {VIEW_DEPTH_MAX} deep"));
         }
         self.left = match self.left.checked_sub(1) {
             Some(left) => left,
@@ -165,7 +165,9 @@ impl Expansion<'_> {
         function::expand(&mut inner, self.schema, &mut self.functions)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = template("SELECT 1 FROM (SELECT 1) AS v")?;
-        let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+        let SetExpr::Select(select) = &mut *query.body else {
+            return Err(Error::internal("a template is not a SELECT"));
+        };
         let item = |(inner, outer): &(String, String)| SelectItem::ExprWithAlias {
             expr: Expr::Identifier(quoted(inner)),
             alias: quoted(outer),
@@ -180,7 +182,7 @@ impl Expansion<'_> {
         Ok(query)
     }
 
-    /// Whether the view reads anything that its reader may not.
+    /// Whether the view reads anything that the caller has no privilege to read.
     fn hides_rows(&self, view: &View) -> bool {
         let need = |name: &String| Need { on: Target::Table(name.clone()), rights: Rights::SELECT };
         let call = |name: &String| Need { on: Target::Routine(name.clone()), rights: Rights::EXECUTE };
@@ -189,21 +191,21 @@ impl Expansion<'_> {
     }
 }
 
-/// The same rows behind a security barrier: the caller's expressions do not see those that the query leaves out.
+/// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.
 pub(super) fn behind_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
     let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
     if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
         std::mem::swap(subquery, &mut inner);
     }
     Ok(query)
 }
 
-/// The query with LIMIT 0: its columns are all that is asked for.
+/// Returns the query with LIMIT 0, for finding out its columns.
 pub(super) fn without_rows(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
-    // These are refused by the engine, and a view with them could never be read.
+    // Keep the forms that the engine rejects, so that a view that could never be read is not created.
     probe.fetch = probe.fetch.take().filter(|fetch| fetch.with_ties || fetch.percent);
     Ok(probe)
 }
@@ -215,8 +217,8 @@ fn query_in(text: &str) -> Result<Box<Query>> {
     }
 }
 
-/// The query as a text that reads as the same. The parser shows a text as it is where two quotes follow one another, or one
-/// follows a backslash, and takes them for escaped: so all quotes are doubled before.
+/// Prints a query as SQL that parses back to the same query. sqlparser treats a quote that follows another quote or a
+/// backslash as already escaped, so all quotes are doubled first.
 fn spelled(query: &Query) -> Result<String> {
     struct Quotes;
     impl Change for Quotes {
@@ -232,9 +234,10 @@ fn spelled(query: &Query) -> Result<String> {
     Ok(query.to_string())
 }
 
-/// The definition of a view. Its query's names have been resolved; `found` has what it calls its columns, and what users do.
+/// Builds a view definition from a query with resolved names. `found` has the internal and the user-visible name of
+/// each column.
 ///
-/// Errors: `InvalidStatement` when columns have no name, or two the same.
+/// Errors: `InvalidStatement` for unnamed columns and duplicate column names.
 pub(super) fn define(
     name: &Name,
     columns: &[Name],
@@ -248,7 +251,7 @@ pub(super) fn define(
         return Err(Error::new(Code::Unsupported, message).with_hint("write its query into the view"));
     }
     if columns.len() > found.len() {
-        let message = format!("the query has {} columns, {} are named", found.len(), columns.len());
+        let message = format!("the query has {} columns, but {} are named", found.len(), columns.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
@@ -258,7 +261,7 @@ pub(super) fn define(
     let calls = calls.into_iter().map(|called| called.name).collect();
     let view = View { name: name.text.clone(), columns: pairs, text: spelled(query)?, uses, calls, version: 0 };
     view.validate()?;
-    // What can not be read back could never be used.
+    // A view whose stored SQL does not parse could never be used.
     query_in(&view.text)?;
     Ok(view)
 }

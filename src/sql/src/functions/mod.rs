@@ -1,7 +1,7 @@
-//! The functions that users may call, and `docs/functions.md`, which is made of them.
+//! The list of functions that users may call, from which `docs/functions.md` is generated.
 //!
-//! A name that is not here can not be called, whatever the engine knows. The lines say what a function takes, gives and
-//! does; its first name is the one to use.
+//! A function that is not listed here cannot be called, even if DataFusion has it. Each line gives a function's names,
+//! arguments, result type and description. The first name is the preferred one.
 
 mod aggregates;
 mod scalars;
@@ -13,10 +13,10 @@ use model::{Code, Error, Result};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// Titles of the page, and the functions below them.
+/// The section titles of the page, each with its functions.
 const GROUPS: [(&str, &str); 11] = [
     ("Numbers", scalars::NUMBERS),
-    ("Texts", scalars::TEXTS),
+    ("Strings", scalars::TEXTS),
     ("Bytes and UUIDs", scalars::BYTES),
     ("Dates and times", scalars::TIMES),
     ("Arrays", scalars::ARRAYS),
@@ -30,7 +30,7 @@ const GROUPS: [(&str, &str); 11] = [
 
 static NAMES: LazyLock<HashSet<&'static str>> = LazyLock::new(|| names().collect());
 
-/// The names of each function.
+/// The names of all functions, including aliases.
 fn names() -> impl Iterator<Item = &'static str> {
     GROUPS
         .iter()
@@ -43,10 +43,10 @@ fn names_of(line: &'static str) -> &'static str {
     line.split_once(" |").map_or("", |(names, _)| names)
 }
 
-/// Words that the parser takes for functions.
+/// Keywords that the parser treats as functions.
 const SYNTAX: [&str; 3] = ["all", "cube", "rollup"];
 
-/// Whether users may call a function. Those of arrays go by `list_...` as well, and those of JSON by `jsonb_...`.
+/// Whether users may call a function. `array_...` functions have `list_...` aliases, and `json_...` have `jsonb_...`.
 pub fn is_listed(name: &str) -> bool {
     let is_known = |name: &str| NAMES.contains(name);
     let also =
@@ -54,7 +54,7 @@ pub fn is_listed(name: &str) -> bool {
     is_known(name) || SYNTAX.contains(&name) || also("list_", "array_") || also("jsonb_", "json_") || name == "to_jsonb"
 }
 
-/// Whether a function that is no aggregate can have OVER.
+/// Whether a non-aggregate function accepts OVER.
 pub fn is_window_function(name: &str) -> bool {
     aggregates::WINDOWS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
 }
@@ -65,7 +65,7 @@ pub fn array_name(name: &str) -> Option<String> {
     NAMES.contains(own.as_str()).then_some(own)
 }
 
-/// Functions of the engine whose argument is a lambda expression, which the dialect does not have.
+/// Whether a DataFusion function takes a lambda expression, which the dialect does not support.
 fn takes_lambda(name: &str) -> bool {
     let rest = name.strip_prefix("array_").or_else(|| name.strip_prefix("list_"));
     name == "any_match" || rest.is_some_and(|rest| ["any_match", "filter", "first", "transform"].contains(&rest))

@@ -1,205 +1,205 @@
-//! Functions of a row's values. Columns: names, arguments, result, what it gives.
+//! Scalar functions. Columns: names, arguments, result type, description.
 
 pub const NUMBERS: &str = "
-abs | number | as the argument | the number without its sign
-ceil, ceiling | number | as the argument; DOUBLE of an integer | the next whole number above
-div | number, number | as the arguments | the quotient without its fraction
-exp | number | DOUBLE | e to this power
-factorial | integer | BIGINT | the product of 1 to n
-floor | number | as the argument; DOUBLE of an integer | the next whole number below
+abs | number | same as the argument | the absolute value
+ceil, ceiling | number | same as the argument; DOUBLE for an integer | rounds up to an integer
+div | number, number | same as the arguments | the quotient, truncated to an integer
+exp | number | DOUBLE | e raised to this power
+factorial | integer | BIGINT | the product of the integers from 1 to n
+floor | number | same as the argument; DOUBLE for an integer | rounds down to an integer
 gcd | integer, integer | BIGINT | the greatest common divisor
-greatest | value, ... | as the arguments | the largest that is not NULL
-isnan | number | BOOLEAN | whether it is no number
-iszero | number | BOOLEAN | whether it is 0
+greatest | value, ... | same as the arguments | the largest argument; NULLs are ignored
+isnan | number | BOOLEAN | whether the argument is NaN
+iszero | number | BOOLEAN | whether the argument is 0
 lcm | integer, integer | BIGINT | the least common multiple
-least | value, ... | as the arguments | the smallest that is not NULL
+least | value, ... | same as the arguments | the smallest argument; NULLs are ignored
 ln | number | DOUBLE | the natural logarithm
-log | [base,] number | DOUBLE | the logarithm; to base 10 without another
+log | [base,] number | DOUBLE | the logarithm; the default base is 10
 log10 | number | DOUBLE | the logarithm to base 10
 log2 | number | DOUBLE | the logarithm to base 2
-mod | number, number | as the arguments | the rest of a division, with the sign of the first
-nanvl | number, number | as the arguments | the first, or the second where that is no number
+mod | number, number | same as the arguments | the remainder, with the sign of the first argument
+nanvl | number, number | same as the arguments | the first argument, or the second if the first is NaN
 pi | | DOUBLE | 3.14159...
-power, pow | number, number | DOUBLE | the first to the power of the second
-random, rand | | DOUBLE | a new number from 0 to below 1 for each row
-round | number [, digits] | as the argument; DOUBLE of an integer | to so many digits after the point; decimals from .5 away from zero
-sign, signum | number | as the argument | -1, 0 or 1
+power, pow | number, number | DOUBLE | the first argument raised to the power of the second
+random, rand | | DOUBLE | a random number, at least 0 and less than 1, for each row
+round | number [, digits] | same as the argument; DOUBLE for an integer | rounds to this many fractional digits; decimals round half away from zero
+sign, signum | number | same as the argument | the sign: -1, 0 or 1
 sqrt | number | DOUBLE | the square root
 cbrt | number | DOUBLE | the cube root
-trunc | number [, digits] | as the argument; DOUBLE of an integer | cut after so many digits
-sin, cos, tan, cot | angle | DOUBLE | of an angle in radians
-asin, acos, atan | number | DOUBLE | the angle in radians
+trunc | number [, digits] | same as the argument; DOUBLE for an integer | truncates to this many fractional digits
+sin, cos, tan, cot | angle | DOUBLE | the trigonometric functions of an angle in radians
+asin, acos, atan | number | DOUBLE | the inverse trigonometric functions, in radians
 sinh, cosh, tanh | number | DOUBLE | the hyperbolic functions
-asinh, acosh, atanh | number | DOUBLE | their inverses
+asinh, acosh, atanh | number | DOUBLE | the inverse hyperbolic functions
 atan2 | y, x | DOUBLE | the angle of the point (x, y) in radians
-degrees | angle | DOUBLE | radians as degrees
-radians | angle | DOUBLE | degrees as radians
+degrees | angle | DOUBLE | converts radians to degrees
+radians | angle | DOUBLE | converts degrees to radians
 ";
 
 pub const TEXTS: &str = "
 ascii | text | INTEGER | the code of the first character
-bit_length | text | INTEGER | its bits in UTF-8
-btrim | text [, characters] | TEXT | without these characters (spaces) at both ends
-char_length, character_length, length | text | INTEGER | how many characters it has
-chr | integer | TEXT | the character of this code
-concat | value, ... | TEXT | all behind one another; NULLs are left out
-concat_ws | separator, value, ... | TEXT | the same with a separator between them
-contains | text, part | BOOLEAN | whether the part is in it
-ends_with | text, end | BOOLEAN | whether it ends so
-find_in_set | text, list | INTEGER | its place in a text like 'a,b,c'; 0 if it has none
-format | template, value, ... | TEXT | values in the places of `%s`, names of `%I`, literals of `%L`
-initcap | text | TEXT | each word with a capital first letter
-left | text, n | TEXT | the first n characters; without the last n for a negative n
-levenshtein | text, text | INTEGER | how many letters to add, drop or change to make one the other
-lower | text | TEXT | in small letters
-lpad, rpad | text, length [, fill] | TEXT | filled up to this length at its left or right, or cut to it
-ltrim, rtrim | text [, characters] | TEXT | without these characters (spaces) at one end
-octet_length | text or bytes | INTEGER | how many bytes it has
-overlay | text PLACING part FROM start [FOR length] | TEXT | with a part replaced
-position | part IN text | INTEGER | where the part begins; 0 if it is not there
-strpos, instr | text, part | INTEGER | the same in another order
-quote_ident | text | TEXT | as a name in SQL, in quotes where it needs them
-quote_literal | value | TEXT | as a literal in SQL
-quote_nullable | value | TEXT | the same, and NULL for NULL
-regexp_count | text, pattern [, start [, flags]] | INTEGER | how often a regular expression is found
-regexp_instr | text, pattern [, start [, n [, flags [, group]]]] | INTEGER | where it is found; 0 if nowhere
-regexp_like | text, pattern [, flags] | BOOLEAN | whether it is found
-regexp_match | text, pattern [, flags] | TEXT[] | its groups where it is first found, or what it found when it has none
-regexp_matches | text, pattern [, flags] | TEXT[] | the same in SELECT, with flag `g` a row for each match
-regexp_replace | text, pattern, replacement [, flags] | TEXT | with the first match replaced, with flag `g` all; `\\1` is a group
-regexp_split_to_array | text, pattern [, flags] | TEXT[] | the parts between matches
-repeat | text, n | TEXT | n times behind itself
-replace | text, part, replacement | TEXT | with every such part replaced
-reverse | text | TEXT | read from its end
-right | text, n | TEXT | the last n characters; without the first n for a negative n
-split_part | text, separator, n | TEXT | the n-th part, from the end for a negative n
-starts_with | text, start | BOOLEAN | whether it begins so
-string_to_array, string_to_list | text, separator [, null] | TEXT[] | the parts between separators
-substr | text, start [, length] | TEXT | a part, counted from 1
-substring | text FROM start [FOR length], or FROM pattern | TEXT | a part; of a regular expression what it finds, or its first group
-substr_index, substring_index | text, separator, n | TEXT | all before the n-th separator, from the end for a negative n
-to_hex | integer | TEXT | as a hexadecimal number
-translate | text, from, to | TEXT | each character of `from` as the one at its place in `to`
-trim | [LEADING, TRAILING or BOTH] [characters] FROM text | TEXT | without these characters (spaces) at its ends
-upper | text | TEXT | in capitals
+bit_length | text | INTEGER | the number of bits in UTF-8
+btrim | text [, characters] | TEXT | removes these characters (by default spaces) from both ends
+char_length, character_length, length | text | INTEGER | the number of characters
+chr | integer | TEXT | the character with this code
+concat | value, ... | TEXT | concatenates its arguments; NULLs are ignored
+concat_ws | separator, value, ... | TEXT | concatenates the values with a separator; NULLs are ignored
+contains | text, part | BOOLEAN | whether the string contains the substring
+ends_with | text, end | BOOLEAN | whether the string ends with this suffix
+find_in_set | text, list | INTEGER | the position of the string in a comma-separated list such as 'a,b,c'; 0 if it is absent
+format | template, value, ... | TEXT | substitutes the values into the template: `%s` as a string, `%I` as an identifier, `%L` as a literal
+initcap | text | TEXT | capitalizes the first letter of each word
+left | text, n | TEXT | the first n characters; for a negative n, all but the last -n
+levenshtein | text, text | INTEGER | the edit distance: the number of characters to insert, delete or replace
+lower | text | TEXT | converts to lower case
+lpad, rpad | text, length [, fill] | TEXT | pads the string on the left or right to this length, or truncates it
+ltrim, rtrim | text [, characters] | TEXT | removes these characters (by default spaces) from the left or right end
+octet_length | text or bytes | INTEGER | the number of bytes
+overlay | text PLACING part FROM start [FOR length] | TEXT | replaces a substring
+position | part IN text | INTEGER | the position of the substring; 0 if it is absent
+strpos, instr | text, part | INTEGER | like `position`, with the arguments swapped
+quote_ident | text | TEXT | the string as an SQL identifier, quoted if necessary
+quote_literal | value | TEXT | the value as an SQL literal
+quote_nullable | value | TEXT | like `quote_literal`, but returns the string `NULL` for NULL
+regexp_count | text, pattern [, start [, flags]] | INTEGER | the number of matches of a regular expression
+regexp_instr | text, pattern [, start [, n [, flags [, group]]]] | INTEGER | the position of a match; 0 if there is none
+regexp_like | text, pattern [, flags] | BOOLEAN | whether the regular expression matches
+regexp_match | text, pattern [, flags] | TEXT[] | the groups of the first match, or the whole match if the pattern has no groups
+regexp_matches | text, pattern [, flags] | TEXT[] | like `regexp_match`, for the SELECT list; with flag `g`, one row per match
+regexp_replace | text, pattern, replacement [, flags] | TEXT | replaces the first match, or all matches with flag `g`; `\\1` refers to a group
+regexp_split_to_array | text, pattern [, flags] | TEXT[] | splits the string at the matches
+repeat | text, n | TEXT | repeats the string n times
+replace | text, part, replacement | TEXT | replaces every occurrence of the substring
+reverse | text | TEXT | reverses the characters
+right | text, n | TEXT | the last n characters; for a negative n, all but the first -n
+split_part | text, separator, n | TEXT | splits at the separator and returns the n-th field; a negative n counts from the end
+starts_with | text, start | BOOLEAN | whether the string starts with this prefix
+string_to_array, string_to_list | text, separator [, null] | TEXT[] | splits the string at the separator
+substr | text, start [, length] | TEXT | a substring; positions start at 1
+substring | text FROM start [FOR length], or FROM pattern | TEXT | a substring; with a regular expression, the match or its first group
+substr_index, substring_index | text, separator, n | TEXT | everything before the n-th separator; for a negative n, everything after the n-th from the end
+to_hex | integer | TEXT | the number in hexadecimal
+translate | text, from, to | TEXT | replaces each character in `from` with the corresponding character in `to`
+trim | [LEADING, TRAILING or BOTH] [characters] FROM text | TEXT | removes these characters (by default spaces) from one or both ends
+upper | text | TEXT | converts to upper case
 ";
 
 pub const BYTES: &str = "
-convert_from | bytes, 'UTF8' | TEXT | the text that bytes are
-convert_to | text, 'UTF8' | VARBINARY | the bytes of a text
-decode | text, format | VARBINARY | from 'hex', 'base64' or 'escape'
-digest | value, algorithm | VARBINARY | a hash by 'md5', 'sha224' to 'sha512', 'blake2s', 'blake2b' or 'blake3'
-encode | bytes, format | TEXT | as 'hex', 'base64' or 'escape'
-gen_random_uuid, uuid | | UUID | a new UUID of version 4 for each row
-md5 | value | TEXT | the hash in hexadecimal digits
-sha224, sha256, sha384, sha512 | value | VARBINARY | the hash
+convert_from | bytes, 'UTF8' | TEXT | decodes UTF-8 bytes to a string
+convert_to | text, 'UTF8' | VARBINARY | encodes a string as UTF-8 bytes
+decode | text, format | VARBINARY | decodes a string in the format 'hex', 'base64' or 'escape'
+digest | value, algorithm | VARBINARY | the hash, computed with 'md5', 'sha224' to 'sha512', 'blake2s', 'blake2b' or 'blake3'
+encode | bytes, format | TEXT | encodes bytes in the format 'hex', 'base64' or 'escape'
+gen_random_uuid, uuid | | UUID | a random (version 4) UUID for each row
+md5 | value | TEXT | the MD5 hash in hexadecimal
+sha224, sha256, sha384, sha512 | value | VARBINARY | the SHA-2 hash
 ";
 
 pub const TIMES: &str = "
-age | [timestamp,] timestamp | INTERVAL | from the second to the first in years, months and days; from the only one to today
-current_date, today | | DATE | the day of the statement
-current_time, localtime | | TIME | the time of the statement
-current_timestamp, now, statement_timestamp, transaction_timestamp | | TIMESTAMPTZ | the moment of the statement
-localtimestamp | | TIMESTAMP | the same without a zone, by UTC
-date_bin | interval, timestamp [, origin] | TIMESTAMP | the begin of its interval, counted from the origin
-date_part, datepart | field, value | INTEGER or DECIMAL | a field, such as 'year', as `EXTRACT(year FROM value)` gives it
-date_trunc, datetrunc | unit, timestamp | as the argument | cut to a unit, such as 'month'
-date_format | timestamp, pattern | TEXT | by a pattern of strftime, such as '%Y-%m-%d'
-from_unixtime | seconds [, zone] | TIMESTAMP | the moment so many seconds after 1970 began
-justify_days | interval | INTERVAL | 30 days as a month
-justify_hours | interval | INTERVAL | 24 hours as a day
-justify_interval | interval | INTERVAL | both, with one sign
-make_date | year, month, day | DATE | the day
-make_interval | years, months, weeks, days, hours, minutes, seconds | INTERVAL | of as many of them as are given
-make_time | hour, minute, second | TIME | the time
-make_timestamp | year, month, day, hour, minute, second | TIMESTAMP | the time on this day
-timezone | zone, timestamp | TIMESTAMP or TIMESTAMPTZ | `timestamp AT TIME ZONE zone`
-to_char | value, template | TEXT | a time, an interval or a number by a template: see below
-to_date | text [, template] | DATE | the day that a text means
-to_local_time | timestamptz | TIMESTAMP | without its zone
-to_number | text, template | DECIMAL | the number that a text means
-to_time | text [, pattern, ...] | TIME | the time that a text means, by patterns of strftime
-to_timestamp | seconds, or text [, template] | TIMESTAMPTZ; of a text alone TIMESTAMP | the moment so many seconds after 1970 began, or that a text means
-to_timestamp_seconds, to_timestamp_millis, to_timestamp_micros, to_timestamp_nanos | number or text [, pattern, ...] | TIMESTAMP | the same, with numbers in this unit
-to_unixtime | timestamp or text [, pattern, ...] | BIGINT | seconds since 1970 began
+age | [timestamp,] timestamp | INTERVAL | the first timestamp minus the second, in years, months and days; with one argument, today minus it
+current_date, today | | DATE | the date at the start of the statement
+current_time, localtime | | TIME | the time of day at the start of the statement
+current_timestamp, now, statement_timestamp, transaction_timestamp | | TIMESTAMPTZ | the date and time at the start of the statement
+localtimestamp | | TIMESTAMP | like `current_timestamp`, in UTC and without a time zone
+date_bin | interval, timestamp [, origin] | TIMESTAMP | rounds the timestamp down to a multiple of the interval, counted from the origin
+date_part, datepart | field, value | INTEGER or DECIMAL | extracts a field, such as 'year', like `EXTRACT(year FROM value)`
+date_trunc, datetrunc | unit, timestamp | same as the argument | truncates to a unit, such as 'month'
+date_format | timestamp, pattern | TEXT | formats with a strftime pattern, such as '%Y-%m-%d'
+from_unixtime | seconds [, zone] | TIMESTAMP | converts seconds since the Unix epoch to a timestamp
+justify_days | interval | INTERVAL | converts each 30 days to a month
+justify_hours | interval | INTERVAL | converts each 24 hours to a day
+justify_interval | interval | INTERVAL | applies `justify_days` and `justify_hours`, and gives all fields the same sign
+make_date | year, month, day | DATE | builds a date
+make_interval | years, months, weeks, days, hours, minutes, seconds | INTERVAL | builds an interval; omitted fields are 0
+make_time | hour, minute, second | TIME | builds a time
+make_timestamp | year, month, day, hour, minute, second | TIMESTAMP | builds a timestamp
+timezone | zone, timestamp | TIMESTAMP or TIMESTAMPTZ | the same as `timestamp AT TIME ZONE zone`
+to_char | value, template | TEXT | formats a date, time, interval or number with a [template](#templates)
+to_date | text [, template] | DATE | parses a date
+to_local_time | timestamptz | TIMESTAMP | removes the time zone
+to_number | text, template | DECIMAL | parses a number
+to_time | text [, pattern, ...] | TIME | parses a time with strftime patterns
+to_timestamp | seconds, or text [, template] | TIMESTAMPTZ; TIMESTAMP for a string without a template | converts seconds since the Unix epoch, or parses a timestamp
+to_timestamp_seconds, to_timestamp_millis, to_timestamp_micros, to_timestamp_nanos | number or text [, pattern, ...] | TIMESTAMP | like `to_timestamp`, with numbers in the named unit
+to_unixtime | timestamp or text [, pattern, ...] | BIGINT | the number of seconds since the Unix epoch
 ";
 
 pub const ARRAYS: &str = "
-array_add, array_subtract | array, array | array | the sum or difference of numbers in the same places
-array_any_value | array | element | the first that is not NULL
-array_append, array_push_back | array, element | array | with one more at its end
-array_avg | array | DOUBLE | the average of its numbers
-array_compact | array | array | without NULLs
-array_concat, array_cat | array, ... | array | all behind one another
-array_dims | array | BIGINT[] | its length in each dimension
-array_distance | array, array | DOUBLE | the distance of two points
-array_distinct | array | array | each value once
-array_element, array_extract | array, n | element | the n-th, counted from 1, or from the end for a negative n
-array_except | array, array | array | what the second does not have
-array_has, array_contains | array, element | BOOLEAN | whether it has the element
-array_has_all | array, array | BOOLEAN | whether it has all of the second
-array_has_any, arrays_overlap | array, array | BOOLEAN | whether both have an element
-array_intersect | array, array | array | what both have
-array_length | array [, dimension] | BIGINT | how long it is
-array_lower, array_upper | array, dimension | BIGINT | its first and last place
-array_max, array_min | array | element | the largest or smallest
-array_ndims | array | BIGINT | how many dimensions it has
-array_normalize | array | DOUBLE[] | the vector of length 1 in its direction
-array_pop_back, array_pop_front | array | array | without its last or first element
-array_position, array_indexof | array, element [, start] | BIGINT | where it first has the element
-array_positions | array, element | BIGINT[] | all such places
-array_prepend, array_push_front | element, array | array | with one more at its begin
-array_product, array_sum | array | number | of all its numbers
-array_remove, array_remove_all | array, element | array | without all such elements
-array_remove_n | array, element, n | array | without the first n of them
-array_replace, array_replace_all | array, from, to | array | with all such elements replaced
-array_replace_n | array, from, to, n | array | with the first n of them replaced
-array_reverse | array | array | from its end to its begin
-array_scale | array, number | DOUBLE[] | each number times another
-array_slice | array, first, last [, step] | array | a part, as `array[first:last]`
-array_sort | array [, 'ASC' or 'DESC' [, 'NULLS FIRST' or 'NULLS LAST']] | array | in order
-array_to_string, array_join | array, separator [, null] | TEXT | its elements as one text
-array_union | array, array | array | each value of both once
-arrays_zip, list_zip | array, ... | array | the elements at the same places together
-cardinality | array | BIGINT | how many elements it has, inner ones too
-cosine_distance | array, array | DOUBLE | 1 less the cosine between two vectors
-empty, array_empty | array | BOOLEAN | whether it has no element
-flatten | array | array | arrays inside an array as one
+array_add, array_subtract | array, array | array | the element-wise sum or difference
+array_any_value | array | element | the first element that is not NULL
+array_append, array_push_back | array, element | array | appends the element
+array_avg | array | DOUBLE | the average of the elements
+array_compact | array | array | removes NULL elements
+array_concat, array_cat | array, ... | array | concatenates the arrays
+array_dims | array | BIGINT[] | the length of each dimension
+array_distance | array, array | DOUBLE | the Euclidean distance between two vectors
+array_distinct | array | array | removes duplicate elements
+array_element, array_extract | array, n | element | the n-th element, counted from 1; a negative n counts from the end
+array_except | array, array | array | the elements of the first array that are not in the second
+array_has, array_contains | array, element | BOOLEAN | whether the array contains the element
+array_has_all | array, array | BOOLEAN | whether the first array contains all elements of the second
+array_has_any, arrays_overlap | array, array | BOOLEAN | whether the arrays have an element in common
+array_intersect | array, array | array | the elements that are in both arrays
+array_length | array [, dimension] | BIGINT | the length of the array, or of the given dimension
+array_lower, array_upper | array, dimension | BIGINT | the first or last index of the dimension
+array_max, array_min | array | element | the largest or smallest element
+array_ndims | array | BIGINT | the number of dimensions
+array_normalize | array | DOUBLE[] | scales the vector to length 1
+array_pop_back, array_pop_front | array | array | removes the last or first element
+array_position, array_indexof | array, element [, start] | BIGINT | the index of the first occurrence of the element
+array_positions | array, element | BIGINT[] | the indexes of all occurrences of the element
+array_prepend, array_push_front | element, array | array | prepends the element
+array_product, array_sum | array | number | the product or sum of the elements
+array_remove, array_remove_all | array, element | array | removes all occurrences of the element
+array_remove_n | array, element, n | array | removes the first n occurrences of the element
+array_replace, array_replace_all | array, from, to | array | replaces all occurrences of `from` with `to`
+array_replace_n | array, from, to, n | array | replaces the first n occurrences of `from` with `to`
+array_reverse | array | array | reverses the elements
+array_scale | array, number | DOUBLE[] | multiplies each element by the number
+array_slice | array, first, last [, step] | array | a slice, like `array[first:last]`
+array_sort | array [, 'ASC' or 'DESC' [, 'NULLS FIRST' or 'NULLS LAST']] | array | sorts the elements
+array_to_string, array_join | array, separator [, null] | TEXT | joins the elements with a separator
+array_union | array, array | array | the distinct elements of both arrays
+arrays_zip, list_zip | array, ... | array | groups the elements that have the same index
+cardinality | array | BIGINT | the total number of elements, including those of nested arrays
+cosine_distance | array, array | DOUBLE | 1 minus the cosine of the angle between two vectors
+empty, array_empty | array | BOOLEAN | whether the array is empty
+flatten | array | array | flattens nested arrays into one
 inner_product, dot_product | array, array | DOUBLE | the inner product of two vectors
-make_array, make_list | value, ... | array | as `ARRAY[value, ...]`
+make_array, make_list | value, ... | array | the same as `ARRAY[value, ...]`
 ";
 
 pub const JSON: &str = "
-json_array_length | json | INTEGER | how many items an array has
-json_build_array | value, ... | JSON | an array of the values
-json_build_object | name, value, ... | JSON | an object of the names and values
-json_extract_path | json, name or place, ... | JSON | the part at the end of a path
-json_extract_path_text | json, name or place, ... | TEXT | the same as text
-json_typeof | json | TEXT | object, array, string, number, boolean or null
-msgpack_to_json | bytes | JSON | a MessagePack value as JSON; NULL for bytes that are none
-to_json | value | JSON | the value in JSON
+json_array_length | json | INTEGER | the number of elements in a JSON array
+json_build_array | value, ... | JSON | builds a JSON array from the values
+json_build_object | name, value, ... | JSON | builds a JSON object from the names and values
+json_extract_path | json, name or index, ... | JSON | the value at the path
+json_extract_path_text | json, name or index, ... | TEXT | the value at the path, as a string
+json_typeof | json | TEXT | the type: object, array, string, number, boolean or null
+msgpack_to_json | bytes | JSON | converts MessagePack to JSON; NULL if the bytes are not valid MessagePack
+to_json | value | JSON | converts the value to JSON
 ";
 
 pub const RECORDS: &str = "
-get_field | record or map, name | as the field | the field or the value of this name, as `record['name']`
-map, make_map | keys, values; for `make_map` key, value, ... | map, shown as TEXT | a map of two arrays, or of pairs
-map_entries | map | array | its keys and values as records
-map_extract, element_at | map, key | array | the value of the key, as the only element
+get_field | record or map, name | same as the field | the field or map value with this name, like `record['name']`
+map, make_map | keys, values; for `make_map` key, value, ... | map, shown as TEXT | builds a map from two arrays, or from key-value pairs
+map_entries | map | array | the keys and values as an array of records
+map_extract, element_at | map, key | array | the value for the key, as an array of one element
 map_keys, map_values | map | array | all keys, or all values
-named_struct | name, value, ... | record, shown as TEXT | a record with fields of these names
-struct | value, ... | record, shown as TEXT | a record with the fields `c0`, `c1` and so on
+named_struct | name, value, ... | record, shown as TEXT | builds a record with named fields
+struct | value, ... | record, shown as TEXT | builds a record with the fields `c0`, `c1` and so on
 ";
 
 pub const OTHERS: &str = "
-arrow_field, arrow_metadata | value | record; map | how the query engine describes the value
-arrow_typeof | value | TEXT | the query engine's name for its type, such as `Int64`
-coalesce | value, ... | as the arguments | the first that is not NULL
-grouping | key, ... | INTEGER | with GROUPING SETS, which keys a row is not grouped by, as bits
-ifnull, nvl | value, other | as the arguments | the first, or the other where that is NULL
-nextval | 'sequence' | BIGINT | the sequence's next number: see [Definitions](sql.md#definitions)
-nullif | value, other | as the first | NULL where both are equal
-nvl2 | value, other, third | as the others | the second, or the third where the first is NULL
-row | value, ... | row | a row to compare with another
-current_schema | | TEXT | the schema, `public`
-version | | TEXT | what runs there
+arrow_field, arrow_metadata | value | record; map | the value's Arrow field or its metadata
+arrow_typeof | value | TEXT | the name of the value's Arrow type, such as `Int64`
+coalesce | value, ... | same as the arguments | the first argument that is not NULL
+grouping | key, ... | INTEGER | with GROUPING SETS, a bit mask of the keys that the row is not grouped by
+ifnull, nvl | value, other | same as the arguments | the first argument, or the second if the first is NULL
+nextval | 'sequence' | BIGINT | the next value of the sequence: see [Definitions](sql.md#definitions)
+nullif | value, other | same as the first argument | NULL if the arguments are equal, otherwise the first
+nvl2 | value, other, third | same as the last two arguments | the second argument, or the third if the first is NULL
+row | value, ... | row | builds a row value for comparisons
+current_schema | | TEXT | the current schema, always `public`
+version | | TEXT | the server's version string
 ";

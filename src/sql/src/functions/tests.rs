@@ -1,4 +1,4 @@
-//! `docs/functions.md`: `make functions` writes it, and the tests see that it is up to date and complete.
+//! Generates `docs/functions.md` (`make functions`) and checks that it is up to date and complete.
 
 use super::{GROUPS, is_listed, names, names_of};
 use crate::engine::{function_names, runtime};
@@ -7,7 +7,7 @@ use model::Code;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Functions that plans are made of and that no user calls: with arguments of their own, or of types that no column has.
+/// Internal functions that users cannot call: they take special arguments, or types that no column can have.
 const INSIDE: &str = "
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
@@ -20,9 +20,9 @@ union_extract union_tag value_at_fraction with_metadata argument as_numeric with
 
 const HEAD: &str = "# SQL functions
 
-All functions of [SQL statements](sql.md), made by `make functions` from the code. Arguments in brackets may be left out. A
-function of a NULL is NULL where nothing else is said. Names in one line are the same function or ones that differ as they say;
-those that begin with `array_` go by `list_` too, and those with `json_` by `jsonb_`. Operators, CAST, CASE and EXTRACT are no functions: see [sql.md](sql.md).
+All functions available in [SQL statements](sql.md). `make functions` generates this page from the code. Arguments in brackets are optional. A
+function returns NULL for a NULL argument unless noted otherwise. Names on one line are aliases or closely related functions.
+`array_` functions can also be called as `list_`, and `json_` functions as `jsonb_`. For operators, CAST, CASE and EXTRACT, see [sql.md](sql.md).
 ";
 
 const TEMPLATES: &str = r#"
@@ -33,34 +33,34 @@ const TEMPLATES: &str = r#"
     to_date('03.02.2024', 'DD.MM.YYYY')                                                 2024-02-03
     to_char(1234.5, 'FM9,999.00')                                                       1,234.50
 
-Patterns are in capitals or in small letters, and names come out so (`MONTH`, `Month`, `month`). Text in double quotes stands for itself, and so does
-what is no pattern.
+Patterns may be in upper or lower case, and names are printed in the same case (`MONTH`, `Month`, `month`). Text in double quotes is copied
+literally, as is any text that is not a pattern.
 
-| of a time | |
+| date and time pattern | meaning |
 |---|---|
 | `YYYY` `YYY` `YY` `Y` `Y,YYY` `CC` | year, its last digits, with a comma; century |
 | `MM` `Month` `Mon` `RM` `Q` | month as a number, a name, a short name, a Roman number; quarter |
 | `DD` `DDD` `D` `Day` `Dy` `J` | day of the month, of the year, of the week from Sunday as 1, its name; days since 4714 BC |
-| `WW` `W` | week of the year and of the month, from their first days |
-| `IYYY` `IYY` `IY` `I` `IW` `IDDD` `ID` | year, week and day by ISO, where weeks begin on Monday |
-| `HH24` `HH12` `HH` `AM` `PM` `A.M.` `P.M.` | hour; half of the day |
+| `WW` `W` | week of the year and of the month, counted from the first day of each |
+| `IYYY` `IYY` `IY` `I` `IW` `IDDD` `ID` | ISO year, week and day; ISO weeks begin on Monday |
+| `HH24` `HH12` `HH` `AM` `PM` `A.M.` `P.M.` | hour; AM or PM |
 | `MI` `SS` `SSSSS` `MS` `US` `FF1` to `FF6` | minute, second, second of the day, fractions |
-| `TZ` `TZH` `TZM` `OF` | zone and its offset: UTC; `TZH` and `TZM` are read, too |
+| `TZ` `TZH` `TZM` `OF` | time zone and its offset, always UTC in output; `TZH` and `TZM` are also accepted in input |
 | `AD` `BC` `A.D.` `B.C.` | era |
-| `FM` before, `TH` or `th` behind a pattern | without spaces and zeros that fill; as an ordinal |
-| `FX` at the begin | for reading: spaces and separators have to be as in the template |
+| `FM` before, `TH` or `th` after a pattern | no padding with spaces or zeros; ordinal suffix |
+| `FX` at the start | in input, spaces and separators must match the template exactly |
 
-An interval has no names, weeks of ISO, eras and zones. Reading takes spaces and separators as they come, and nothing for what is missing; years go from 1 to 9999.
+Patterns for names, ISO weeks, eras and time zones do not apply to intervals. In input, spaces and separators need not match the template, missing fields get default values, and years range from 1 to 9999.
 
-| of a number | |
+| numeric pattern | meaning |
 |---|---|
-| `9` `0` | a digit; with `0` also where a number has none |
-| `.` `D` `,` `G` | the point; a comma between thousands |
-| `S` `MI` `PL` `SG` `PR` | the sign at its place, a minus, a plus, either, `<1>` for -1 |
-| `V` `TH` `th` `RN` `rn` `EEEE` | moves the point by the digits behind it; ordinal; Roman; with an exponent |
-| `FM` | without spaces and zeros that fill |
+| `9` `0` | a digit; `0` also prints leading and trailing zeros |
+| `.` `D` `,` `G` | decimal point; thousands separator |
+| `S` `MI` `PL` `SG` `PR` | sign next to the number; minus; plus; plus or minus; `<1>` for -1 |
+| `V` `TH` `th` `RN` `rn` `EEEE` | shifts the decimal point by the digits that follow; ordinal suffix; Roman numeral; scientific notation |
+| `FM` | no padding with spaces or zeros |
 
-What does not fit is shown as `#`. `to_number` has as many digits behind the point as its template.
+A number that does not fit is printed with `#`. The result of `to_number` has as many fractional digits as its template.
 "#;
 
 fn page() -> String {
@@ -70,7 +70,10 @@ fn page() -> String {
             let rest = line.split_once(" |").map_or("", |(_, rest)| rest);
             format!("| {} |{rest} |\n", names.join(", "))
         });
-        format!("\n## {title}\n| function | arguments | result | |\n|---|---|---|---|\n{}", rows.collect::<String>())
+        format!(
+            "\n## {title}\n| function | arguments | result | description |\n|---|---|---|---|\n{}",
+            rows.collect::<String>()
+        )
     };
     HEAD.to_owned() + &GROUPS.iter().map(group).collect::<String>() + TEMPLATES
 }
@@ -86,7 +89,7 @@ fn the_page_is_up_to_date() {
 }
 
 #[test]
-fn lines_have_four_parts_and_names_come_once() {
+fn lines_have_four_columns_and_names_are_unique() {
     for line in GROUPS.iter().flat_map(|(_, lines)| lines.lines()).filter(|line| !line.is_empty()) {
         assert_eq!(line.matches('|').count(), 3, "{line}");
     }
@@ -94,16 +97,16 @@ fn lines_have_four_parts_and_names_come_once() {
     names().for_each(|name| assert!(seen.insert(name), "{name} is listed twice"));
 }
 
-/// What the engine knows is listed or part of it, and nothing else is said to be.
+/// Every DataFusion function is either listed or in `INTERNAL`, and `INTERNAL` has no other names.
 #[test]
-fn every_function_is_listed_or_inside() {
+fn every_function_is_listed_or_internal() {
     let inside: BTreeSet<String> = INSIDE.split_whitespace().map(str::to_owned).collect();
     let hidden: BTreeSet<String> = function_names().into_iter().flatten().filter(|name| !is_listed(name)).collect();
     assert_eq!(hidden, inside);
 }
 
 #[test]
-fn every_listed_function_answers() {
+fn every_listed_function_exists() {
     let run = async {
         let (session, mut missing) = (Session::new(1, false), Vec::new());
         for name in names() {

@@ -1,8 +1,8 @@
-//! Long chains of AND and OR as shallow trees.
+//! Rebalances long chains of AND and OR into shallow trees.
 //!
-//! The parser makes of `a OR b OR c OR ...` a tree as deep as the chain is long, and everything after it walks trees
-//! recursively. AND and OR are associative in three-valued logic, so the chain may as well be a balanced tree: 10,000
-//! conditions are then 14 levels deep instead of 10,000. The parser's tree is taken apart without recursion.
+//! The parser turns `a OR b OR c OR ...` into a tree as deep as the chain is long, and all later stages walk trees
+//! recursively. AND and OR are associative in three-valued logic, so a balanced tree is equivalent: 10,000 conditions
+//! are then 14 levels deep instead of 10,000. The parser's tree is flattened without recursion.
 
 use generics::walk;
 use model::Result;
@@ -13,7 +13,7 @@ const OPERANDS_MIN: usize = 16;
 
 /// Balances all chains in a query or an expression.
 pub fn balance(ast: &mut impl walk::Tree) {
-    // The balancer refuses nothing.
+    // The balancer never fails.
     let _ = walk::change(ast, &mut Balancer);
 }
 

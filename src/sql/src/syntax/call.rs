@@ -1,4 +1,4 @@
-//! A call of a user's function in the syntax tree, between the front and the engine.
+//! The syntax tree representation of a call to a user-defined function, passed from the front end to the engine.
 //!
 //! The front attaches the function's query to each call: `[call]."name"((query), argument, ...)`, with `:1`, `:2`, ...
 //! for the parameters in the query. The query and the arguments stay apart until the engine has resolved the names of
@@ -20,7 +20,7 @@ pub const ONLY_ROW: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
 
-/// Functions that return another value each time. `nextval` is a constant by the time that they matter.
+/// Functions that return a different value on each call. `nextval` has been replaced by a constant at this stage.
 const VOLATILE: [&str; 4] = ["random", "rand", "gen_random_uuid", "uuid"];
 
 /// A function's query and the arguments of one call.
@@ -48,7 +48,8 @@ impl FunctionCall {
         TableFactor::Function { lateral: false, name, args, with_ordinality: false, alias: Some(alias) }
     }
 
-    /// Takes the call out of the name and the arguments that represent it. None, and nothing taken, for any other function.
+    /// Extracts the call from a function name and arguments. For any other function, returns None and leaves `args`
+    /// intact.
     pub fn take(name: &ObjectName, args: &mut Vec<FunctionArg>) -> Option<Self> {
         let name = called(name)?;
         let mut values = std::mem::take(args).into_iter().filter_map(|arg| match arg {
@@ -59,7 +60,7 @@ impl FunctionCall {
         Some(Self { name, body, arguments: values.collect() })
     }
 
-    /// Takes the call out of what `into_expr` made.
+    /// Extracts the call from an expression built by `into_expr`.
     pub fn take_from(expr: &mut Expr) -> Option<Self> {
         let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
         Self::take(name, &mut list.args)
@@ -111,7 +112,7 @@ pub fn parameter(at: usize) -> Value {
     Value::Placeholder(format!(":{}", at + 1))
 }
 
-/// The position of the parameter that an expression is.
+/// Returns the parameter's position, if the expression is a function parameter.
 pub fn position_of(expr: &Expr) -> Option<usize> {
     let Expr::Value(value) = expr else { return None };
     let Value::Placeholder(name) = &value.value else { return None };
@@ -148,7 +149,7 @@ pub fn expression_of(query: &Query) -> Option<&Expr> {
     }
 }
 
-/// The parts of an expression that keep it from being copied or moved into a subquery.
+/// Properties of an expression that prevent copying it or moving it into a subquery.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contents {
     /// A volatile function, also in a subquery.
@@ -171,7 +172,7 @@ impl Contents {
 
 struct ContentsReader<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    /// Subqueries around the place.
+    /// The number of enclosing subqueries.
     depth: usize,
     found: Contents,
 }

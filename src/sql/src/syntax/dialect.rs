@@ -1,4 +1,4 @@
-//! The dialect: PostgreSQL's, as the parser knows it, with `?` for parameters instead of JSON operators.
+//! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is a parameter and not a JSON operator.
 
 use crate::syntax::operators;
 use sqlparser::ast::Expr;
@@ -8,13 +8,13 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 use std::any::TypeId;
 
-/// PostgreSQL's rules, but for `?`. To the parser's own questions it passes for PostgreSQL.
+/// PostgreSQL's rules, except for `?`. The parser's dialect checks see it as PostgreSQL.
 #[derive(Debug)]
 pub struct PicodataDialect;
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
-/// Returns what PostgreSQL's dialect does for the listed yes/no questions.
+/// Delegates the listed boolean methods to the PostgreSQL dialect.
 macro_rules! as_postgres {
     ($($question:ident)*) => {
         $(fn $question(&self) -> bool { POSTGRES.$question() })*
@@ -76,19 +76,19 @@ impl Dialect for PicodataDialect {
         POSTGRES.is_identifier_part(ch)
     }
 
-    /// What begins an expression of its own form is no name. Otherwise the parser reads a text with a slip in it both
-    /// ways, at every level of nesting: 40 nested CASEs without END would take it years.
+    /// Reserves the keywords that begin special expressions. Otherwise the parser tries both readings of a mistyped
+    /// statement at every nesting level: 40 nested CASEs without END would take years.
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
         begins_expression(keyword) || names_function(keyword) || POSTGRES.is_reserved_for_identifier(keyword)
     }
 
-    /// In `INSERT ... SELECT 1 ON CONFLICT`, ON names no column.
+    /// In `INSERT ... SELECT 1 ON CONFLICT`, ON is not a column alias.
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
         let is_clause = *keyword == Keyword::ON && parser.peek_keyword(Keyword::CONFLICT);
         !is_clause && !RESERVED_FOR_COLUMN_ALIAS.contains(keyword)
     }
 
-    /// The names of the standard's special functions are good names for columns all the same.
+    /// Accepts the names of the standard's special functions as column names when no parenthesis follows.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         let is_name = matches!(&parser.peek_token_ref().token, Token::Word(word) if names_function(word.keyword))
             && parser.peek_nth_token_ref(1).token != Token::LParen;
@@ -99,7 +99,7 @@ impl Dialect for PicodataDialect {
         operators::infix(parser, left, precedence)
     }
 
-    /// `a=?` and `a>-1` compare with a parameter and with a number: these signs end no operator of their own.
+    /// Keeps `?`, `+` and `-` out of custom operators, so that `a=?` and `a>-1` are comparisons.
     fn is_custom_operator_part(&self, ch: char) -> bool {
         !matches!(ch, '?' | '+' | '-') && POSTGRES.is_custom_operator_part(ch)
     }

@@ -1,15 +1,15 @@
-//! Literals between the parser's tree and our values, in both directions.
+//! Converts literals in the syntax tree to values and back.
 //!
-//! Exactness is kept: `1.5` is a decimal, a parameter that is a double stays one, a timestamp keeps its type.
+//! The conversion is exact: `1.5` is a decimal, a double parameter stays a double, and a timestamp keeps its type.
 
 use model::{ColumnType, Decimal, Result, Value, text};
 use sqlparser::ast::{
     self, Array, CastKind, DataType, ExactNumberInfo, Expr, TimezoneInfo, TypedString, UnaryOperator, ValueWithSpan,
 };
 
-/// The value of a literal with an optional sign; None when the expression is more than that.
+/// Returns the value of a literal with an optional sign; None for any other expression.
 ///
-/// Errors: a typed string like `DATE '2013-02-30'` that is none.
+/// Errors: an invalid typed string, such as `DATE '2013-02-30'`.
 pub fn constant(expr: &Expr) -> Option<Result<Value>> {
     match expr {
         Expr::Value(ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => Some(number(digits)),
@@ -47,7 +47,7 @@ fn plain(value: &ast::Value) -> Option<Value> {
 
 /// An integer where it fits, else an exact decimal, else a double.
 ///
-/// Errors: `ValueOutOfRange` for what no double comes near to.
+/// Errors: `ValueOutOfRange` for a number outside the range of a double.
 fn number(digits: &str) -> Result<Value> {
     let digits = digits.replace('_', "");
     if let Ok(integer) = digits.parse::<i64>() {
@@ -91,7 +91,7 @@ pub fn expression(value: &Value) -> Expr {
     }
 }
 
-/// A parameter's value as an expression where a bare integer would be taken for the position of an output column.
+/// Like `expression`, but casts integers, for clauses where a bare integer means the position of an output column.
 pub fn expression_not_ordinal(value: &Value) -> Expr {
     match value {
         Value::Integer(integer) => cast(integer.to_string(), DataType::BigInt(None)),
@@ -103,7 +103,7 @@ fn shown(value: &Value) -> String {
     value.to_string()
 }
 
-/// Text that the engine reads back as this very double.
+/// Formats a double so that the engine parses it back to exactly the same value.
 fn double_text(double: f64) -> String {
     match double {
         d if d.is_nan() => "NaN".into(),
@@ -126,7 +126,7 @@ fn cast(text: String, data_type: DataType) -> Expr {
     }
 }
 
-/// The default value that DDL wrote for a column of type `ty`, checked and as the column keeps it.
+/// Returns a column's constant default, checked and converted to `ty`; None when the expression is not a literal.
 pub fn default_value(expr: &Expr, ty: ColumnType) -> Option<Result<Value>> {
     constant(expr).map(|value| value.and_then(|value| text::assigned(value, ty)))
 }
@@ -163,7 +163,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_survive_as_expressions(integer in any::<i64>(), double in any::<f64>()) {
+        fn numbers_round_trip_through_expressions(integer in any::<i64>(), double in any::<f64>()) {
             prop_assert_eq!(constant(&parsed(&expression(&Value::Integer(integer)).to_string())).unwrap().unwrap(), Value::Integer(integer));
             if double.is_finite() {
                 prop_assert_eq!(double_text(double).parse::<f64>().unwrap(), double);
@@ -171,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn text_survives_as_an_expression(text in any::<String>()) {
+        fn strings_round_trip_through_expressions(text in any::<String>()) {
             let expr = expression(&Value::Text(text.clone()));
             prop_assert_eq!(constant(&expr).unwrap().unwrap(), Value::Text(text));
         }

@@ -1,4 +1,4 @@
-//! What both halves of the crate know of SQL texts: the dialect, names, types, constants, and places in a text.
+//! SQL syntax shared by the front end and the engine: the dialect, names, types, literals and source positions.
 
 pub mod balance;
 pub mod call;
@@ -12,14 +12,14 @@ pub mod types;
 use position::Position;
 use sqlparser::ast;
 
-/// The schema that tables are in, for the engine.
+/// The schema that contains user tables.
 pub const PUBLIC: &str = "public";
-/// The alias of a derived table whose hidden rows no expression from outside may see: `engine::plan::barriers`.
+/// The alias of a security barrier: a derived table whose filtered-out rows outer expressions must never see.
 pub const BARRIER: &str = "pico$barrier";
-/// The name of a column that has none.
+/// The name of an unnamed output column.
 pub const UNNAMED: &str = "?column?";
 
-/// A folded name and its place in the text.
+/// A case-folded identifier and its position in the SQL text.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Name {
     pub text: String,
@@ -32,7 +32,7 @@ pub fn fold(ident: &ast::Ident) -> Name {
     Name { text, at: Position::of(ident.span.start) }
 }
 
-/// Whether a query is nothing but its body.
+/// Whether a query has no clauses around its body, such as WITH, ORDER BY or LIMIT.
 pub fn is_bare(query: &ast::Query) -> bool {
     query.limit_clause.is_none() && is_bare_but_for_limit(query)
 }

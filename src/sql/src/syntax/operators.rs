@@ -1,6 +1,6 @@
 //! Operators whose precedence in the parser differs from PostgreSQL's, and how they are parsed instead.
 //!
-//! | as written                     | the parser's own reading          | ours                               |
+//! | as written                     | the parser's default              | ours                               |
 //! |--------------------------------|-----------------------------------|------------------------------------|
 //! | `a IS DISTINCT FROM b AND c`   | `a IS DISTINCT FROM (b AND c)`    | `(a IS DISTINCT FROM b) AND c`     |
 //! | `NOT EXISTS (q) IS NULL`       | `(NOT EXISTS (q)) IS NULL`        | `NOT (EXISTS (q) IS NULL)`         |
@@ -15,8 +15,8 @@
 //! | `a IN ((q), 7)`                | refused                           | a list that begins with a subquery |
 //! | `a member`                     | refused                           | a column named `member`            |
 //!
-//! Views and constraints are stored as texts that were printed from their trees, with the parentheses that their authors
-//! wrote and no others. So every tree that is built here has to print as a text that is parsed to the same tree.
+//! Views and constraints are stored as SQL printed from their trees, with only the parentheses that their authors
+//! wrote. So every tree built here must print as SQL that parses back to the same tree.
 
 use crate::syntax::is_bare;
 use generics::walk;
@@ -31,14 +31,14 @@ type Parsed<T = Expr> = Result<T, ParserError>;
 
 /// With this precedence an operand takes every operator that follows it.
 const LOWEST: u8 = 0;
-/// With this one it takes none.
+/// With this precedence an operand takes no following operator.
 const HIGHEST: u8 = u8::MAX;
 
-/// The depth of a left operand that may be copied.
+/// The maximum depth of a left operand that has to be copied.
 const COPY_DEPTH_MAX: usize = 2_048;
-/// How often one part of an expression may be copied, by operators inside one another.
+/// The maximum number of times that nested operators may copy one subexpression.
 const COPIES_MAX: usize = 16;
-/// Parentheses around a subquery that is the first of a list.
+/// The maximum number of parentheses around a subquery at the start of an IN list.
 const PARENTHESES_MAX: usize = 16;
 
 fn level(precedence: Precedence) -> u8 {
@@ -165,14 +165,14 @@ fn has_escape(expr: &Expr) -> bool {
     )
 }
 
-/// The parser only lends the left operand to a dialect, so it has to be copied. A copy recurses, and a chain of operators
-/// copies its first operand once for each of them: both are bounded here.
+/// Copies the left operand, which the parser passes to a dialect only by reference. Copying is recursive, and a chain
+/// of operators copies its first operand once per operator, so both the depth and the number of copies are limited.
 fn copy(operand: &Expr) -> Parsed<Box<Expr>> {
     walk::read(operand, &mut Nesting::default()).map_err(|_| ParserError::RecursionLimitExceeded)?;
     Ok(Box::new(operand.clone()))
 }
 
-/// The expressions around the present place of a walk.
+/// Counts the expressions that enclose the current node of a walk.
 #[derive(Default)]
 struct Nesting {
     depth: usize,
@@ -246,8 +246,8 @@ fn collate(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     Ok(Expr::Collate { expr, collation: parser.parse_object_name(false)? })
 }
 
-/// `a = ANY (...)` ends with its parenthesis. The parser applies the precedence that it is given to an array inside the
-/// parentheses, but to a subquery together with them.
+/// Parses `a = ANY (...)`, which ends at its closing parenthesis. The parser applies the given precedence inside the
+/// parentheses for an array, but outside them for a subquery.
 #[allow(clippy::boxed_local, reason = "it has the signature of the other operators")]
 fn quantified(parser: &mut Parser, left: Box<Expr>) -> Parsed {
     let is_subquery = matches!(keyword(parser, 3), Keyword::SELECT | Keyword::WITH);
@@ -267,7 +267,7 @@ fn like_quantified(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     })
 }
 
-/// Whether a list in parentheses, `skipped` tokens ahead, begins with a query in parentheses of its own that is not all of it.
+/// Whether the list that starts `skipped` tokens ahead begins with a parenthesized subquery followed by more tokens.
 fn begins_with_scalar(parser: &mut Parser, skipped: usize) -> bool {
     use Keyword as K;
     let opens = |at: &usize| parser.peek_nth_token_ref(skipped + at).token == Token::LParen;
@@ -279,7 +279,7 @@ fn begins_with_scalar(parser: &mut Parser, skipped: usize) -> bool {
         return false;
     }
     let mut is_scalar = false;
-    // Fails whatever it finds, so that the parser goes back to where it was.
+    // Always fails, so that the parser rewinds.
     let _ = parser.maybe_parse(|ahead| -> Result<(), ParserError> {
         (0..skipped + opened).for_each(|_| ahead.advance_token());
         let mut depth = opened - 1;
@@ -298,7 +298,7 @@ fn begins_with_scalar(parser: &mut Parser, skipped: usize) -> bool {
     is_scalar
 }
 
-/// `a IN ((SELECT ...), 7)`: the parser itself takes a list that begins like that for a subquery.
+/// Parses `a IN ((SELECT ...), 7)`, which the parser would mistake for `IN (subquery)`.
 fn in_list(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     let negated = parser.parse_keyword(Keyword::NOT);
     parser.expect_keyword_is(Keyword::IN)?;
@@ -328,7 +328,7 @@ fn in_list(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
     Ok(Expr::InList { expr, list, negated })
 }
 
-/// A query in parentheses with nothing after them is a value.
+/// Converts a parenthesized query without trailing clauses to a scalar subquery.
 fn scalar(query: Query) -> Option<Expr> {
     let is_bare = is_bare(&query);
     match *query.body {

@@ -1,11 +1,11 @@
-//! Parts of syntax trees that rewrites of queries are made of.
+//! Constructors of syntax tree nodes, for query rewrites.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Expr, GroupByExpr, Ident, Query, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins,
 };
 
-/// A name that means exactly what it says.
+/// A quoted identifier, which is not case-folded.
 pub fn quoted(name: &str) -> Ident {
     Ident::with_quote('"', name)
 }
@@ -15,22 +15,22 @@ pub fn column(table: &str, name: &str) -> Expr {
     Expr::CompoundIdentifier(vec![quoted(table), quoted(name)])
 }
 
-/// An alias without names for columns.
+/// A table alias without a column list.
 pub fn alias(name: &str) -> TableAlias {
     TableAlias { explicit: true, name: quoted(name), columns: Vec::new(), at: None }
 }
 
-/// A table of FROM alone.
+/// A FROM item without joins.
 pub fn alone(relation: TableFactor) -> TableWithJoins {
     TableWithJoins { relation, joins: Vec::new() }
 }
 
-/// A query in FROM.
+/// A subquery in FROM.
 pub fn derived(subquery: Query, alias: TableAlias, lateral: bool) -> TableFactor {
     TableFactor::Derived { lateral, subquery: Box::new(subquery), alias: Some(alias), sample: None }
 }
 
-/// A query that is nothing but its body.
+/// A query with a body and no other clauses.
 pub fn query(body: SetExpr) -> Query {
     Query {
         with: None,

@@ -1,16 +1,16 @@
-//! Where in a statement's text something stands, and how errors show it.
+//! Positions in SQL text, and error messages that point at them.
 //!
-//! In: a line and a column as the tokenizer counts them. Out: sentences that end in the place, with the line of the
-//! text and a caret below it, cut so that one long line does not swamp a message.
+//! A message ends with the line and column from the tokenizer, followed by an excerpt of that line with a caret below
+//! it. Long lines are truncated.
 
 use model::{Code, Error};
 use sqlparser::parser::ParserError;
 use sqlparser::tokenizer::Location;
 
-/// How much of a line an error shows at most, in characters.
+/// The maximum length of an excerpt, in characters.
 const EXCERPT_CHARS_MAX: usize = 72;
 
-/// A place in the text: line and column count characters from 1.
+/// A position in SQL text. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub line: u64,
@@ -18,7 +18,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// The place of a token; None for tokens that we made ourselves.
+    /// The position of a token; None for generated tokens.
     pub fn of(location: Location) -> Option<Position> {
         (location.line > 0).then_some(Position { line: location.line, column: location.column })
     }
@@ -31,20 +31,20 @@ impl Position {
     }
 }
 
-/// An error about a place of the text.
-pub fn error_at(code: Code, what: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
-    let what = what.as_ref();
-    let Some(at) = at else { return Error::new(code, what) };
-    Error::new(code, format!("{what} at line {}, column {}{}", at.line, at.column, excerpt(text, at)))
+/// Builds an error that points at a position in the SQL text.
+pub fn error_at(code: Code, message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
+    let message = message.as_ref();
+    let Some(at) = at else { return Error::new(code, message) };
+    Error::new(code, format!("{message} at line {}, column {}{}", at.line, at.column, excerpt(text, at)))
 }
 
-/// A syntax error about a place of the text.
-pub fn syntax(what: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
+/// Builds a syntax error that points at a position in the SQL text.
+pub fn syntax(message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
     // The parser sees each `?` as `$1`, `$2` and so on.
     let is_question_mark = at.and_then(|at| rest_of_line(text, at)?.next()) == Some('?');
-    let error = match what.as_ref().split_once(", found ").filter(|_| is_question_mark) {
+    let error = match message.as_ref().split_once(", found ").filter(|_| is_question_mark) {
         Some((expected, _)) => error_at(Code::Syntax, format!("{expected}, found ?"), text, at),
-        None => error_at(Code::Syntax, what.as_ref(), text, at),
+        None => error_at(Code::Syntax, message.as_ref(), text, at),
     };
     match at.and_then(|at| look_alike(text, at)) {
         Some(hint) => error.with_hint(hint),
@@ -57,23 +57,29 @@ fn rest_of_line(text: &str, at: Position) -> Option<impl Iterator<Item = char>> 
     Some(line.chars().skip(usize::try_from(at.column).ok()?.checked_sub(1)?))
 }
 
-/// What helps where the word at a place has a character that only looks like one of SQL: texts come from web pages and word
-/// processors.
+/// Returns a hint if the word at a position contains a typographic quote, an unusual space or an invisible character.
+/// SQL pasted from web pages and word processors often does.
 fn look_alike(text: &str, at: Position) -> Option<String> {
     rest_of_line(text, at)?.take_while(|c| !c.is_ascii_whitespace()).find_map(|c| match c {
-        '\u{2018}'..='\u{201f}' => Some(format!("{c} is no quote of SQL: write ' around texts, and \" around names")),
-        '\u{200b}'..='\u{200f}' | '\u{feff}' => Some(format!("it has the invisible character {}", c.escape_unicode())),
-        c if c.is_whitespace() => Some(format!("it has the space {}: write an ordinary one", c.escape_unicode())),
+        '\u{2018}'..='\u{201f}' => {
+            Some(format!("{c} is not an SQL quote: write ' around strings, and \" around names"))
+        }
+        '\u{200b}'..='\u{200f}' | '\u{feff}' => {
+            Some(format!("the statement contains the invisible character {}", c.escape_unicode()))
+        }
+        c if c.is_whitespace() => {
+            Some(format!("replace the special space {} with an ordinary space", c.escape_unicode()))
+        }
         _ => None,
     })
 }
 
-/// What the parser or the tokenizer said, as our error. `near` stands in where the message names no place.
+/// Converts a parser or tokenizer error. `near` is used when its message has no position.
 pub fn from_parser(error: ParserError, text: &str, near: Option<Position>) -> Error {
     match error {
         ParserError::RecursionLimitExceeded => {
             error_at(Code::LimitExceeded, "the statement nests too deeply", text, near)
-                .with_hint("take parts of it out into common table expressions (WITH)")
+                .with_hint("move parts of it into common table expressions (WITH)")
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => {
             let (what, at) = split_place(&message);
@@ -82,7 +88,7 @@ pub fn from_parser(error: ParserError, text: &str, near: Option<Position>) -> Er
     }
 }
 
-/// Splits the place off `... at Line: 1, Column: 8`.
+/// Splits the position off `... at Line: 1, Column: 8`.
 fn split_place(message: &str) -> (&str, Option<Position>) {
     let place = || {
         let (what, place) = message.rsplit_once(" at Line: ")?;
@@ -93,7 +99,7 @@ fn split_place(message: &str) -> (&str, Option<Position>) {
     place().unwrap_or((message, None))
 }
 
-/// The parser's sentence in our form: it begins in lower case, and the end of the text has a name.
+/// Rewrites a parser message in our style: it begins in lower case, and EOF is spelled out.
 fn lowered(sentence: &str) -> String {
     let sentence = sentence.replace(", found: EOF", ", found: the end of the text");
     if let Some(rest) = sentence.strip_prefix("Expected: ") {
@@ -122,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_caret_stands_under_the_column() {
+    fn the_caret_is_under_the_column() {
         let error = syntax("odd", "SELECT 1\nFORM\tt", Some(Position { line: 2, column: 6 }));
         assert_eq!(error.message, "odd at line 2, column 6\n  FORM t\n       ^");
         assert_eq!(error.code, Code::Syntax);
@@ -135,17 +141,17 @@ mod tests {
     }
 
     #[test]
-    fn look_alikes_are_named() {
+    fn look_alike_characters_get_a_hint() {
         let hint = |text: &str, column| syntax("odd", text, Some(Position { line: 1, column })).hint;
         assert!(hint("CREATE\u{a0}TABLE t", 1).unwrap().contains("\\u{a0}"));
-        assert!(hint("SELECT \u{2019}a\u{2019}", 8).unwrap().contains("no quote"));
+        assert!(hint("SELECT \u{2019}a\u{2019}", 8).unwrap().contains("not an SQL quote"));
         assert!(hint("\u{feff}SELECT", 1).unwrap().contains("invisible"));
         assert_eq!(hint("SELEC '\u{a0}'", 1), None);
         assert_eq!(hint("SELECT gr\u{f6}\u{df}e x", 8), None);
     }
 
     #[test]
-    fn long_lines_are_cut_around_the_place() {
+    fn long_lines_are_truncated_around_the_position() {
         let text = format!("{}X{}", "a".repeat(500), "b".repeat(500));
         let message = syntax("odd", &text, Some(Position { line: 1, column: 501 })).message;
         let lines: Vec<&str> = message.lines().collect();
@@ -154,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn places_outside_the_text_show_no_excerpt() {
+    fn positions_outside_the_text_show_no_excerpt() {
         for at in [Position { line: 9, column: 1 }, Position { line: u64::MAX, column: u64::MAX }] {
             assert!(!syntax("odd", "SELECT", Some(at)).message.contains('^'));
         }
@@ -162,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn parser_messages_become_sentences() {
+    fn parser_messages_are_reformatted() {
         let error = |m: &str| from_parser(ParserError::ParserError(m.into()), "SELECT 1", None);
         let message = error("Expected: end of statement, found: x at Line: 1, Column: 8").message;
         assert!(message.starts_with("expected end of statement, found x at line 1, column 8\n"), "{message}");

@@ -1,16 +1,17 @@
-//! SQL's spellings of types as column types.
+//! Maps SQL type names to column types.
 //!
-//! The standard's and PostgreSQL's spellings are all understood; what Tarantool can not keep is refused by name.
+//! Both the standard and the PostgreSQL spellings are accepted. A type that Tarantool cannot store is rejected with an
+//! error that names it.
 
 use model::error::nearest;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{BinaryLength, CharLengthUnits, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
-/// Characters that CHAR(n) and VARCHAR(n) can name at most.
+/// The maximum n in CHAR(n) and VARCHAR(n).
 pub const LENGTH_MAX: u64 = 10_485_760;
 
-/// Names for hints, beside those that no one misspells.
+/// Type names to suggest in hints. Names that are too short to misspell are omitted.
 const NAMES: &[&str] = &[
     "boolean",
     "smallint",
@@ -36,7 +37,7 @@ const NAMES: &[&str] = &[
 /// The column type that an SQL type stands for.
 ///
 /// Errors: `Unsupported` for types of the standard or of PostgreSQL that no column can have, `InvalidStatement` for
-/// lengths and precisions out of range and for names that mean nothing.
+/// lengths and precisions out of range and for unknown names.
 pub fn column_type(ty: &DataType) -> Result<ColumnType> {
     use ColumnType as T;
     use DataType as D;
@@ -74,12 +75,12 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         D::Custom(name, modifiers) if modifiers.is_empty() => named(&name.to_string())?,
         D::Interval { .. } => return Err(unsupported(ty, "an integer of the unit you need")),
         D::Array(_) => return Err(unsupported(ty, "JSON, or a table of its own")),
-        other => return Err(Error::new(Code::Unsupported, format!("columns can not have the type {other}"))),
+        other => return Err(Error::new(Code::Unsupported, format!("columns cannot have the type {other}"))),
     })
 }
 
 fn unsupported(ty: &DataType, instead: &str) -> Error {
-    Error::new(Code::Unsupported, format!("columns can not have the type {ty}")).with_hint(format!("use {instead}"))
+    Error::new(Code::Unsupported, format!("columns cannot have the type {ty}")).with_hint(format!("use {instead}"))
 }
 
 fn out_of_range(message: String) -> Error {
@@ -91,7 +92,7 @@ fn float(info: &ExactNumberInfo) -> Result<ColumnType> {
     match info {
         ExactNumberInfo::None | ExactNumberInfo::Precision(25..=53) => Ok(ColumnType::Double),
         ExactNumberInfo::Precision(1..=24) => Ok(ColumnType::Real),
-        _ => Err(out_of_range("FLOAT has a precision of 1 to 53 binary digits".into())),
+        _ => Err(out_of_range("the precision of FLOAT must be 1 to 53 binary digits".into())),
     }
 }
 
@@ -107,7 +108,7 @@ fn decimal(info: &ExactNumberInfo) -> Result<ColumnType> {
     let checked = checked.and_then(|(p, s)| Some((u8::try_from(p).ok()?, u8::try_from(s).ok()?)));
     let (precision, scale) = checked.ok_or_else(|| {
         out_of_range(format!(
-            "DECIMAL({precision},{scale}): the precision goes from 1 to {max}, the scale from 0 to the precision"
+            "DECIMAL({precision},{scale}): the precision must be from 1 to {max}, and the scale from 0 to the precision"
         ))
     })?;
     Ok(ColumnType::Decimal { precision, scale })
@@ -124,11 +125,11 @@ fn characters(length: &Option<CharacterLength>) -> Result<Option<u32>> {
             .ok()
             .filter(|n| (1..=LENGTH_MAX).contains(&u64::from(*n)))
             .map(Some)
-            .ok_or_else(|| out_of_range(format!("a length of {length} characters: it goes from 1 to {LENGTH_MAX}"))),
+            .ok_or_else(|| out_of_range(format!("invalid length {length}: it must be from 1 to {LENGTH_MAX}"))),
     }
 }
 
-/// PostgreSQL's internal name of CHAR, which pg_dump writes. Without a length it takes texts of any.
+/// PostgreSQL's internal name for CHAR, which pg_dump writes. Without a length it accepts strings of any length.
 fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
     let length = match modifiers {
         [] => None,
@@ -139,7 +140,7 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
     Ok(length.map_or(ColumnType::Text, |length| ColumnType::Char { length }))
 }
 
-/// Names that are no keywords: Tarantool's own, as Lua users know them.
+/// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
 fn named(name: &str) -> Result<ColumnType> {
     ColumnType::from_name(name).ok_or_else(|| {
         let error = Error::new(Code::InvalidStatement, format!("there is no type \"{name}\""));

@@ -1,6 +1,6 @@
-//! The clusters of tests have one user.
+//! Authorization stubs for test clusters, whose only user is `admin`.
 
-/// The methods of `Cluster` about rights, for a cluster that only `admin` asks.
+/// Implements the authorization methods of `Cluster` by allowing everything.
 macro_rules! serves_admin {
     () => {
         fn user(&self) -> String {

@@ -1,4 +1,4 @@
-//! The catalog of a cluster in memory: the real state machine, with a log of one.
+//! The catalog of an in-memory cluster: the real state machine, with entries applied directly and no Raft.
 
 use catalog::{Entry, Newcomer, Op, Outcome, PendingChange, Running, State, TierSpec};
 use model::{AccessChange, Code, Error, Result, SchemaChange, Sequence, Table, TableId, TierName};
@@ -45,13 +45,13 @@ impl Catalog {
         self.state.schema.operable(name)
     }
 
-    /// Announces a change; None when it is over already.
+    /// Prepares a schema change; None when it has completed already.
     pub fn prepare(&mut self, change: &SchemaChange) -> Result<Option<PendingChange>> {
         self.apply(Op::SchemaPrepare { change: change.clone(), timeout_ms: 1000, by: model::access::ADMIN })?;
         Ok(self.state.schema.pending.clone())
     }
 
-    /// Changes users, roles or rights, as `admin`.
+    /// Changes users, roles or privileges as `admin`.
     pub fn change_access(&mut self, change: AccessChange) -> Result<()> {
         self.apply(Op::ChangeAccess { change, by: model::access::ADMIN })
     }
@@ -64,12 +64,12 @@ impl Catalog {
         self.apply(Op::SchemaAbort { id: pending.id, reason: error.message.clone() })
     }
 
-    /// The next numbers of a sequence.
+    /// Allocates the next values of a sequence.
     pub fn numbers(&mut self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
             let Some(Running { sequence, next }) = self.state.sequences.running.get(&sequence.id) else {
-                return Err(Error::new(Code::SchemaChanged, "the sequence is gone"));
+                return Err(Error::new(Code::SchemaChanged, "the sequence was dropped"));
             };
             let from = next.ok_or_else(|| crate::cluster::sequence_is_used_up(sequence))?;
             let (taken, _) = sequence.range(from, (count - numbers.len()) as u32);

@@ -1,4 +1,4 @@
-//! The cluster in memory: one node a replicaset, all in this process.
+//! An in-memory cluster with one node per replicaset, all in this process.
 
 use super::catalog::Catalog;
 use super::schema::MemorySchema;
@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
-/// The number of buckets: few, so that small tables fill them and pruning shows.
+/// The number of buckets. It is small, so that small tables fill all buckets and pruning is visible.
 const BUCKET_COUNT: u32 = 60;
 
 /// Runs a fragment at a node: `Engine::run_fragment`.
 pub type FragmentRunner =
     Arc<dyn Fn(Arc<dyn Cluster>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn Frames>>> + Send + Sync>;
 
-/// What the nodes share.
+/// The state that the nodes share.
 struct Shared {
     replicasets: Vec<ReplicasetName>,
     placement: Vec<OwnedRange>,
@@ -31,7 +31,7 @@ struct Shared {
     counts: Counts,
 }
 
-/// What is running, for tests that nothing is left behind.
+/// Counters of scans and fragments, for tests that check for leaks.
 #[derive(Default)]
 struct Counts {
     scans_open: AtomicUsize,
@@ -67,7 +67,7 @@ impl MemoryCluster {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Sets what runs fragments. May be called once.
+    /// Sets the function that runs fragments. May be called only once.
     pub fn with_runner(self, runner: FragmentRunner) -> Self {
         assert!(self.shared.runner.set(runner).is_ok(), "the runner is set once");
         self
@@ -79,7 +79,7 @@ impl MemoryCluster {
         Arc::new(MemoryNode { shared: self.shared.clone(), at })
     }
 
-    /// Makes a table and fills it. Values are coerced to the column types.
+    /// Creates a table and fills it. Values are coerced to the column types.
     pub fn create(&self, table: Table, rows: Vec<Vec<Value>>) {
         let name = table.name.clone();
         self.shared.change_schema(SchemaChange::CreateTable { table }).expect("a new table");
@@ -132,7 +132,7 @@ impl Shared {
         self.bucket(table, &row)
     }
 
-    /// Carries a change out as the cluster does: announced, checked against the rows that are there, committed.
+    /// Applies a schema change as the real cluster does: prepare, validate the existing rows, commit.
     fn change_schema(&self, change: SchemaChange) -> Result<()> {
         let mut catalog = lock(&self.catalog);
         let Some(pending) = catalog.prepare(&change)? else { return Ok(()) };
@@ -163,7 +163,7 @@ impl Shared {
         })
     }
 
-    /// Applies all changes or none of those that a replicaset got.
+    /// Applies changes atomically on each replicaset.
     fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64> {
         if lock(&self.catalog).state.schema.table_by_id(table.id).is_none_or(|now| now.version != table.version) {
             return Err(Error::new(Code::SchemaChanged, "the table was changed while the statement ran"));
@@ -230,7 +230,7 @@ fn apply(store: &mut Store, table: &Table, bucket: BucketId, change: RowChange) 
     }
 }
 
-/// Takes the row out when it is as expected.
+/// Removes and returns the row if it has the expected values.
 fn take(
     store: &mut Store,
     table: &Table,
@@ -264,7 +264,7 @@ impl Cluster for MemoryNode {
         self.shared.replicasets[self.at] == *replicaset
     }
 
-    async fn scan(&self, request: ScanRequest, _moment: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, request: ScanRequest, _read_view: Arc<Moment>) -> Result<Box<dyn Scan>> {
         let owned = &self.shared.placement[self.at].buckets;
         let foreign = request.buckets.iter().find(|range| range.first < owned.first || range.last > owned.last);
         if let (false, Some(range)) = (request.table.is_global(), foreign) {
@@ -279,7 +279,7 @@ impl Cluster for MemoryNode {
     async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, _deadline: Instant) -> Result<Box<dyn Frames>> {
         let at = self.shared.replicasets.iter().position(|name| name == to);
         let at = at.ok_or_else(|| Error::new(Code::NoSuchReplicaset, format!("no replicaset \"{to}\"")))?;
-        let runner = self.shared.runner.get().ok_or_else(|| Error::internal("nobody answers fragments"))?;
+        let runner = self.shared.runner.get().ok_or_else(|| Error::internal("no fragment runner is set"))?;
         self.shared.counts.fragments.fetch_add(1, Ordering::SeqCst);
         runner(Arc::new(MemoryNode { shared: self.shared.clone(), at }), request).await
     }
@@ -320,7 +320,7 @@ impl Cluster for MemoryNode {
 
     fn random(&self) -> Result<[u8; 16]> {
         static LAST: AtomicUsize = AtomicUsize::new(0);
-        // Another one each time is all that a test needs.
+        // Tests only need a different value each time.
         let number = LAST.fetch_add(1, Ordering::Relaxed) as u128;
         Ok(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes())
     }

@@ -1,4 +1,4 @@
-//! The point path over a cluster in memory: what routers and storages do with the operations of a `PointPlan`.
+//! The point path on an in-memory cluster: simulates how routers and storages execute the operations of a `PointPlan`.
 
 use super::MemoryCluster;
 use crate::cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
@@ -11,7 +11,7 @@ use model::{BucketId, Code, ColumnType, Error, Result, Table, Value};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Carries a statement out if it is a point statement; None when it is the engine's.
+/// Executes a point statement; None when the statement needs the engine.
 pub async fn run(cluster: &MemoryCluster, text: &str, params: &[Value], deadline: Instant) -> Result<Option<Answer>> {
     let schema = cluster.node(0).schema();
     let Ok(parsed) = parse(text) else { return Ok(None) };
@@ -87,7 +87,7 @@ impl Point<'_> {
                 operations.skip()?;
                 RowChange::Update { key, expected: Vec::new(), set: self.updated(old, operations)? }
             }
-            other => return Err(Error::internal(format!("{other:?} is no operation of a point statement"))),
+            other => return Err(Error::internal(format!("{other:?} is not an operation of a point statement"))),
         }))
     }
 
@@ -125,8 +125,8 @@ impl Point<'_> {
             rows_max: Some(1),
         };
         let node = self.cluster.node(owner);
-        let moment = node.moment(vec![request.table.id], 1, None);
-        let mut scan = node.scan(request, moment).await?;
+        let read_view = node.moment(vec![request.table.id], 1, None);
+        let mut scan = node.scan(request, read_view).await?;
         Ok(scan.next().await?.map(|batch| batch.bytes))
     }
 }

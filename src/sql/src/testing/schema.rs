@@ -1,4 +1,4 @@
-//! The schema of a cluster in memory, and a short way to write tables down in tests.
+//! The schema of an in-memory cluster, and a builder of table definitions for tests.
 
 use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use ::catalog::{Identity, Shared, State};
@@ -123,7 +123,7 @@ impl Schema for MemorySchema {
     }
 }
 
-/// Writes a table definition down: `TableBuilder::new("t").key("id", BigInt).column("name", Text).sharded(&["id"])`.
+/// Builds a table definition: `TableBuilder::new("t").key("id", BigInt).column("name", Text).sharded(&["id"])`.
 #[derive(Clone, Debug)]
 pub struct TableBuilder {
     table: Table,

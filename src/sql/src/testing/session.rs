@@ -1,4 +1,4 @@
-//! A client of a cluster in memory: each statement is asked of the next node, as the module would run it.
+//! A client of an in-memory cluster. It runs statements as the module would, on each node in turn.
 
 use super::{FragmentRunner, MemoryCluster, point};
 use crate::cluster::{Cluster, Frames};
@@ -43,7 +43,7 @@ impl Session {
         Session { nodes, cluster, executor: Executor::new(Arc::new(queries), Limits::default()), point_path }
     }
 
-    /// Runs a statement; `number` says on which node. On a worker thread: planning needs a deep stack.
+    /// Runs a statement on the node selected by `number`. Call it on a worker thread: planning needs a deep stack.
     ///
     /// Errors: the statement's.
     pub async fn run(&self, number: usize, text: &str) -> Result<Answer> {
@@ -54,7 +54,7 @@ impl Session {
         {
             return Ok(answer);
         }
-        let within = Within::until(deadline);
-        self.executor.execute(&self.nodes[number % self.nodes.len()], text, &params, &within).await
+        let context = Within::until(deadline);
+        self.executor.execute(&self.nodes[number % self.nodes.len()], text, &params, &context).await
     }
 }

@@ -1,4 +1,4 @@
-//! Files of statements and the results they should have, in sqllogictest's format.
+//! Reads files of statements and their expected results, in sqllogictest's format.
 //!
 //! The cluster tests read the same files with `test/cluster/slt.py`; both take the same subset of the format. (The
 //! crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built twice.)
@@ -7,7 +7,7 @@ use crate::front::{Answer, RowSet};
 use model::msgpack::Reader;
 use model::{Result, Value};
 
-/// One statement of a file and what should come of it.
+/// One statement of a file and its expected result.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// The line at which the statement begins, from 1.
@@ -35,7 +35,7 @@ pub enum Sort {
     Values,
 }
 
-/// The records of a file. Panics, with the line, on what is not of the format: the file is part of the test.
+/// Parses the records of a file. Panics with the line number on malformed input: the file is part of the test.
 pub fn records(text: &str) -> Vec<Record> {
     let lines: Vec<&str> = text.lines().collect();
     let (mut records, mut at, mut is_skipped) = (Vec::new(), 0, false);
@@ -86,7 +86,7 @@ fn record(head: &str, words: &[&str], block: &[&str]) -> Record {
     Record { line: 0, sql: sql.join("\n"), expected }
 }
 
-/// What is wrong with a result, if anything.
+/// Describes how a result differs from the expected one; None when it matches.
 pub fn difference(record: &Record, answer: &Result<Answer>) -> Option<String> {
     match (&record.expected, answer) {
         (Expected::Error(pattern), Err(error)) => {
@@ -100,7 +100,7 @@ pub fn difference(record: &Record, answer: &Result<Answer>) -> Option<String> {
             (wanted != found).then(|| format!("{found} rows were changed, not {wanted}"))
         }
         (Expected::Rows { lines, sort }, Ok(Answer::Rows(set))) => compare(lines, *sort, set),
-        (expected, Ok(answer)) => Some(format!("{answer:?} is no answer of the kind {expected:?}")),
+        (expected, Ok(answer)) => Some(format!("{answer:?} is not a result of the kind {expected:?}")),
     }
 }
 
@@ -110,7 +110,7 @@ fn compare(lines: &[String], sort: Sort, set: &RowSet) -> Option<String> {
     for _ in 0..set.count {
         match reader.value() {
             Ok(Value::Array(row)) => found.push(row.iter().map(show).collect()),
-            other => return Some(format!("{other:?} is no row")),
+            other => return Some(format!("{other:?} is not a row")),
         }
     }
     if sort == Sort::Values {
@@ -145,7 +145,7 @@ fn row_equals(row: &[String], line: &str) -> bool {
     words.join(" ") == line || (row.len() == cells.len() && row.iter().zip(&cells).all(nearly))
 }
 
-/// Whether it is written as no integer is, or has more digits than a decimal.
+/// Whether a number is not written as an integer, or has more digits than a decimal can hold.
 fn is_float(number: &str) -> bool {
     number.contains(|c: char| c == '.' || c.is_ascii_alphabetic()) || number.len() > 38
 }
@@ -170,7 +170,7 @@ mod tests {
         query IT rowsort\nSELECT 1\n----\n2 b\n1   (empty)\n\nstatement count 3\nDELETE\n\nstatement error no such thing\nX\n\nhalt\nY";
 
     #[test]
-    fn files_are_read_and_answers_compared() {
+    fn files_are_read_and_results_compared() {
         let records = records(FILE);
         assert_eq!(records.iter().map(|r| r.line).collect::<Vec<_>>(), [3, 11, 17, 20]);
         assert_eq!(records[0].sql, "CREATE TABLE t\n  (a)");

@@ -8,7 +8,7 @@ use model::{BucketId, Code, Error, Result, Table, TableId, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// How many tuples a slice has, as in Tarantool.
+/// The number of tuples in a batch, as in the real storage.
 const SLICE_ROWS: usize = 4096;
 
 /// Compares two values of one column; NULL comes first, as in Tarantool's indexes.
@@ -70,7 +70,7 @@ pub struct Store {
 impl Store {
     /// Adds a row whose values are already coerced.
     ///
-    /// Errors: `DuplicateKey` when the primary key, or that of a unique index, is there.
+    /// Errors: `DuplicateKey` when the primary key or a unique key already exists.
     pub fn insert(&mut self, table: &Table, bucket: BucketId, row: Vec<Value>) -> Result<()> {
         table.check_row(&Row(&row))?;
         let stored = Stored { bucket, tuple: encode(table, bucket, &row), row };
@@ -90,9 +90,9 @@ impl Store {
     fn check_unique(&self, table: &Table, row: &[Value]) -> Result<()> {
         let rows = self.tables.get(&table.id).map_or(&[][..], Vec::as_slice);
         for index in table.indexes.iter().filter(|index| index.unique) {
-            let is_apart = index.columns.iter().any(|at| row[*at].is_null());
+            let has_null = index.columns.iter().any(|at| row[*at].is_null());
             let is_same = |other: &Stored| index.columns.iter().all(|at| other.row[*at] == row[*at]);
-            if !is_apart && rows.iter().any(is_same) {
+            if !has_null && rows.iter().any(is_same) {
                 let message = format!("table \"{}\" already has a row with this key of \"{}\"", table.name, index.name);
                 return Err(Error::new(Code::DuplicateKey, message));
             }
@@ -100,7 +100,7 @@ impl Store {
         Ok(())
     }
 
-    /// Does with the rows of a table what a master does for a pending change.
+    /// Validates and rewrites the rows of a table, as a master does for a pending schema change.
     ///
     /// Errors: those of `insert`.
     pub fn work_on(&mut self, work: &TableWork) -> Result<()> {
@@ -117,14 +117,14 @@ impl Store {
         Ok(())
     }
 
-    /// Gives rows the columns that came later. The tuples stay as they are, as Tarantool's do.
+    /// Extends the rows with columns that were added later. The tuples stay unchanged, as in Tarantool.
     pub fn add_columns(&mut self, table: &Table) {
         for Stored { row, .. } in self.tables.get_mut(&table.id).into_iter().flatten() {
             row.extend(table.columns[row.len()..].iter().map(|column| column.added.clone().unwrap_or(Value::Null)));
         }
     }
 
-    /// Takes a row out by its primary key.
+    /// Removes a row by its primary key.
     pub fn remove(&mut self, table: &Table, bucket: BucketId, key: &[Value]) -> Option<Vec<Value>> {
         let at = self.find(table, bucket, key).ok()?;
         Some(self.tables.get_mut(&table.id)?.remove(at).row)
@@ -140,13 +140,13 @@ impl Store {
         self.tables.remove(&table);
     }
 
-    /// Where the row with the key is, or would be.
+    /// The index of the row with this key, or the index at which to insert it.
     fn find(&self, table: &Table, bucket: BucketId, key: &[Value]) -> std::result::Result<usize, usize> {
         let rows = self.tables.get(&table.id).map_or(&[][..], Vec::as_slice);
         rows.binary_search_by(|s| s.bucket.cmp(&bucket).then_with(|| compare_keys(&key_of(table, &s.row), key)))
     }
 
-    /// The slices that a scan reads. Bounds hold on a prefix of the index's columns, whatever the buckets.
+    /// The batches that a scan reads. Bounds apply to a prefix of the index's columns, regardless of buckets.
     pub fn scan(&self, request: &ScanRequest) -> Vec<TupleBatch> {
         let table = &request.table;
         let rows = self.tables.get(&table.id).map_or(&[][..], Vec::as_slice);

@@ -1,7 +1,7 @@
-//! The keys that ON CONFLICT looks at: the primary key, or those of unique indexes, and the rows that have them already.
+//! The arbiters of ON CONFLICT (the primary key or unique indexes), and the lookup of existing rows by those keys.
 //!
-//! Every unique key holds the sharding key, so rows that share one are on one replicaset, which refuses the second of
-//! them whatever was found here before.
+//! Every unique key contains the sharding key, so rows with equal keys are on one replicaset. That replicaset rejects a
+//! duplicate, whatever the lookup here found earlier.
 
 use crate::front::change::literal_rows::{self, NUMBER};
 use crate::front::change::select::{query_of, target};
@@ -14,15 +14,15 @@ use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Rows that are looked up by one query.
+/// The number of rows that one query looks up.
 const CHUNK_ROWS: usize = 1_000;
-/// Up to this many values restrict the part of the index that is read.
+/// With up to this many rows, an IN list narrows the index range that is read.
 const VALUES_MAX: usize = 64;
 /// The names of the table and of the rows to insert, in the query.
 const OLD: &str = "old";
 const NEW: &str = "new";
 
-/// A key that no two rows of a table share, unless they have NULL in it.
+/// A unique key of a table. Keys that contain NULL never conflict.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Arbiter {
     pub columns: Vec<usize>,
@@ -55,7 +55,7 @@ impl Arbiter {
         })
     }
 
-    /// The key of a row, as bytes that are equal for equal keys; None when a NULL keeps it apart from all others.
+    /// Encodes a row's key as bytes that are equal for equal keys; None when the key contains NULL.
     pub fn bytes(&self, row: &[Value]) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         for at in &self.columns {
@@ -73,13 +73,13 @@ impl Arbiter {
         if rows.iter().filter_map(|row| self.bytes(row)).all(|key| seen.insert(key)) {
             return Ok(());
         }
-        let message = "ON CONFLICT DO UPDATE can not change a row twice: two of the rows have the same key";
+        let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";
         Err(Error::new(Code::InvalidStatement, message).with_hint("insert each key once"))
     }
 }
 
 impl Changer<'_> {
-    /// For each row the one of the table that has the same key.
+    /// For each row, returns the existing row with the same key, if any.
     pub(super) async fn rows_by(
         &self,
         table: &Arc<Table>,
@@ -102,7 +102,7 @@ impl Changer<'_> {
                     return Err(Error::internal("a row came back without its number"));
                 };
                 let place = usize::try_from(*number).ok().and_then(|number| found.get_mut(first + number));
-                *place.ok_or_else(|| Error::internal("a row has a number that was not given"))? =
+                *place.ok_or_else(|| Error::internal("the query returned an unknown row number"))? =
                     Some(old.collect::<Result<_>>()?);
             }
         }
@@ -110,7 +110,7 @@ impl Changer<'_> {
     }
 }
 
-/// The numbers of the new rows whose key is there, with the rows that have it.
+/// Builds a query for the numbers of the new rows whose key exists, joined with the existing rows.
 fn lookup(table: &Table, arbiter: &Arbiter, rows: &[Vec<Value>]) -> Result<Box<sqlparser::ast::Query>> {
     let column =
         |relation: &str, at: usize| Expr::CompoundIdentifier(vec![quoted(relation), quoted(&table.columns[at].name)]);

@@ -1,8 +1,7 @@
-//! INSERT ... ON CONFLICT where it matters which rows are there: they are looked up by their keys first (`arbiter`).
+//! INSERT ... ON CONFLICT forms that need to know the existing rows, which are looked up by key first (`arbiter`).
 //!
-//! A row that was not there is inserted as one that must still be absent, a row that was there is updated as one that
-//! must still be what was read; either way the storage returns `Conflict` when that no longer holds, and the statement
-//! looks again.
+//! A missing row is inserted on the condition that it is still absent. An existing row is updated on the condition that
+//! it is unchanged. If a condition fails, the storage returns `Conflict` and the statement is retried.
 
 use crate::cluster::RowChange;
 use crate::front::change::arbiter::Arbiter;
@@ -21,30 +20,30 @@ use std::sync::Arc;
 
 /// Rows whose new values are computed by one query.
 const CHUNK_ROWS: usize = 1_000;
-/// The name of the row that was to be inserted.
+/// The name of the row proposed for insertion.
 const EXCLUDED: &str = "excluded";
 
 /// A change, and the row as it is afterwards.
 type ChangedRow = (RowChange, Vec<Value>);
 
-/// A row that is there already, and the one that was to be inserted.
+/// An existing row and the conflicting row proposed for insertion.
 struct Pair {
     old: Vec<Value>,
     excluded: Vec<Value>,
 }
 
 impl Changer<'_> {
-    /// DO NOTHING: changes for the rows of whose keys none is there yet.
+    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
     pub(super) async fn insert_absent(
         &self,
         table: &Arc<Table>,
         arbiters: &[Arbiter],
         rows: Vec<Vec<Value>>,
     ) -> Result<Vec<ChangedRow>> {
-        let mut is_there = vec![false; rows.len()];
+        let mut exists_already = vec![false; rows.len()];
         for arbiter in arbiters {
             let found = self.rows_by(table, arbiter, &rows).await?;
-            is_there.iter_mut().zip(found).for_each(|(there, found)| *there |= found.is_some());
+            exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
         }
         let mut seen = HashSet::new();
         let mut is_first = |row: &[Value]| {
@@ -56,7 +55,7 @@ impl Changer<'_> {
             }
             is_first
         };
-        let absent = rows.into_iter().zip(is_there).filter(|(row, there)| !there && is_first(row));
+        let absent = rows.into_iter().zip(exists_already).filter(|(row, exists)| !exists && is_first(row));
         Ok(absent.map(|(row, _)| (insertion(arbiters, row.clone()), row)).collect())
     }
 
@@ -97,7 +96,7 @@ impl Changer<'_> {
         let values: Vec<Expr> = values.collect();
         let mut read = columns_read(table, values.iter().chain(selection.as_ref()));
         if !arbiter.is_primary {
-            // A row that has another key by then is not the one that was found.
+            // The arbiter key must be unchanged too, or the row no longer conflicts.
             read.extend(&arbiter.columns);
             read.retain(|at| !table.primary_key.contains(at));
             read.sort_unstable();
@@ -110,14 +109,14 @@ impl Changer<'_> {
                 new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
             }
             for (at, new) in new {
-                let pair = chunk.get(at).ok_or_else(|| Error::internal("a row has a number that was not given"))?;
+                let pair = chunk.get(at).ok_or_else(|| Error::internal("the query returned an unknown row number"))?;
                 changed.push(updated(table, &pair.old, &set, &read, new)?);
             }
         }
         Ok(changed)
     }
 
-    /// For each pair that the condition takes, by its number: the values to set.
+    /// Returns the index and the new values of each pair that satisfies the condition.
     async fn new_values(
         &self,
         table: &Table,
@@ -146,8 +145,8 @@ impl Changer<'_> {
     }
 }
 
-/// How a row is inserted that was not found: as one that must still be absent when the primary key is what was looked for.
-/// Else its primary key may be there, which is no conflict that the statement speaks of.
+/// Builds the insert for a row that was not found. If the primary key was looked up, the row must still be absent.
+/// Otherwise a duplicate primary key is an ordinary error, which ON CONFLICT does not cover.
 fn insertion(arbiters: &[Arbiter], row: Vec<Value>) -> RowChange {
     match arbiters.iter().any(|arbiter| arbiter.is_primary) {
         true => RowChange::InsertAbsent { row },

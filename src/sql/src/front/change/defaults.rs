@@ -1,10 +1,10 @@
-//! Values for columns that a statement gives none: constants, expressions computed for each row, numbers of sequences.
+//! Fills in column defaults: constants, expressions evaluated for each row, and sequence values.
 
 use crate::front::change::{Changer, coerced, null_violation};
 use model::program::Surroundings;
 use model::{Code, Error, Generated, Result, Table, Value};
 
-/// What a computed default may read: the time of the statement, and randomness.
+/// The inputs of a computed default: the statement's start time and random bytes.
 struct Moment<'a> {
     changer: &'a Changer<'a>,
 }
@@ -27,7 +27,7 @@ impl Surroundings for Moment<'_> {
     }
 }
 
-/// A row as its conditions read it.
+/// A complete row, as the input of CHECK constraints.
 struct Complete<'a>(&'a [Value]);
 
 impl Surroundings for Complete<'_> {
@@ -39,14 +39,14 @@ impl Surroundings for Complete<'_> {
 impl Changer<'_> {
     /// The default of a column, for `count` rows.
     ///
-    /// Errors: those of the expression; those of `Cluster::numbers`.
+    /// Errors: those of the expression; those of `Cluster::next_sequence_values`.
     pub(super) async fn defaults(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
         let column = &table.columns[position];
         match &column.generated {
             None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
             Some(Generated::Computed(program)) => {
-                let moment = Moment { changer: self };
-                (0..count).map(|_| coerced(table, position, program.evaluate(&moment)?)).collect()
+                let inputs = Moment { changer: self };
+                (0..count).map(|_| coerced(table, position, program.evaluate(&inputs)?)).collect()
             }
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
                 let numbers = self.cluster.numbers(sequence, count, self.deadline).await?;
@@ -55,7 +55,7 @@ impl Changer<'_> {
         }
     }
 
-    /// Whole rows from the values of some columns, None standing for DEFAULT.
+    /// Builds complete rows from the values of some columns; None stands for DEFAULT.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`, and those of defaults.
     pub(super) async fn complete(
@@ -91,7 +91,7 @@ impl Changer<'_> {
             if let Some(column) = broken {
                 return Err(null_violation(table, column));
             }
-            // The storages check their own rows only, and write those that are right.
+            // Check here, because each storage checks only its own rows and the others would still write theirs.
             if table.is_checked() {
                 table.check_row(&Complete(row))?;
             }
@@ -107,7 +107,7 @@ fn always(table: &Table, position: usize) -> Error {
         .with_hint("leave it out or write DEFAULT; INSERT can also say OVERRIDING SYSTEM VALUE")
 }
 
-/// Refuses values for columns whose numbers the cluster always gives.
+/// Rejects explicit values for GENERATED ALWAYS columns.
 pub(super) fn check_assigned(table: &Table, assigned: impl Iterator<Item = usize>) -> Result<()> {
     for position in assigned {
         if table.columns[position].is_always_generated() {

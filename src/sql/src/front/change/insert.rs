@@ -1,4 +1,4 @@
-//! INSERT: where its rows come from, and how they are made complete.
+//! Plans INSERT: obtains its rows from VALUES or a query, fills in defaults and handles ON CONFLICT.
 
 use crate::cluster::{RowChange, Schema};
 use crate::front::change::arbiter::Arbiter;
@@ -12,7 +12,7 @@ use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query, SetExpr};
 use std::sync::Arc;
 
-/// Rows to insert: where they come from and which columns they fill.
+/// A resolved INSERT: its table, its target columns and the source of its rows.
 pub(in crate::front) struct Inserted {
     pub table: Arc<Table>,
     pub columns: Vec<usize>,
@@ -26,7 +26,7 @@ pub(in crate::front) enum InsertRows {
     Constant(Vec<GivenRow>),
     Query {
         query: Box<Query>,
-        /// Row and position of each value that is DEFAULT all the same.
+        /// The row and position of each value that was written as DEFAULT. The query has a stand-in there.
         defaults: Vec<(usize, usize)>,
     },
 }
@@ -53,7 +53,7 @@ impl Changer<'_> {
                 let update = (&assignments[..], selection.as_deref());
                 self.update_or_insert(&table, &names, &qualifier, arbiter, update, rows).await?
             }
-            // Only what was inserted is returned, so it has to be known before.
+            // RETURNING shows only the inserted rows, so they must be known before the write.
             OnConflict::Skip if returning.is_some() || looks_for_keys => {
                 self.insert_absent(&table, &arbiters, rows).await?
             }
@@ -67,7 +67,7 @@ impl Changer<'_> {
         Ok(Plan { table, changes, moved: None, returned, looked_for_keys: looks_for_keys })
     }
 
-    /// The values that the statement gives for this many columns.
+    /// Evaluates the rows that the statement supplies, for `width` columns.
     pub(in crate::front) async fn given(
         &self,
         insert: &Insert,
@@ -129,7 +129,7 @@ impl Changer<'_> {
     fn values(&self, table: &Table, columns: &[usize], values: &[Vec<Option<Expr>>]) -> Result<InsertRows> {
         let width = values.first().map_or(0, Vec::len);
         if width != columns.len() {
-            let message = format!("the rows have {width} values, {} columns are to be filled", columns.len());
+            let message = format!("the rows have {width} values, but there are {} target columns", columns.len());
             return Err(Error::new(Code::InvalidStatement, message));
         }
         let mut rows = values.to_vec();
@@ -147,7 +147,7 @@ impl Changer<'_> {
             }
         }
         let mut query = crate::front::change::template("VALUES (1)")?;
-        let SetExpr::Values(values) = &mut *query.body else { return Err(Error::internal("a template is no VALUES")) };
+        let SetExpr::Values(values) = &mut *query.body else { return Err(Error::internal("a template is not VALUES")) };
         let Some(pattern) = values.rows.pop() else { return Err(Error::internal("a template has no row")) };
         for row in rows {
             let mut parens = pattern.clone();
@@ -158,7 +158,7 @@ impl Changer<'_> {
     }
 }
 
-/// The keys that ON CONFLICT is about.
+/// The unique keys that ON CONFLICT applies to.
 ///
 /// Errors: `NoSuchColumn`, `InvalidStatement`; `Unsupported` for DO REPLACE of a key that is not the primary one.
 fn arbiters(insert: &Insert, table: &Table, names: &Names<'_>) -> Result<Vec<Arbiter>> {

@@ -1,4 +1,4 @@
-//! Rows that a statement holds, as a relation that the engine can compute on: literals with the types of their columns.
+//! Turns rows in memory into a relation that the engine can query: a VALUES list cast to the table's column types.
 
 use crate::front::change::{quoted, template};
 use crate::syntax::literal;
@@ -8,8 +8,8 @@ use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
 /// The column that numbers the rows, from 0.
 pub(super) const NUMBER: &str = "#";
 
-/// The rows of a table as a relation of this name, with one more column that numbers them. Without rows it has one of
-/// nulls.
+/// Builds a relation of this name from rows of a table, with an extra column for the row number. If there are no rows,
+/// it has one row of NULLs.
 pub(super) fn relation<'r>(
     table: &Table,
     name: &str,
@@ -64,10 +64,11 @@ fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
 }
 
 fn not_as_made() -> Error {
-    Error::internal("a template is not what it was made to be")
+    Error::internal("a query template has an unexpected structure")
 }
 
-/// A type in the engine's SQL. Stored texts fit their lengths, so only that of CHAR matters: it is padded.
+/// The engine's name for a type. Stored strings already fit their lengths, so only the length of CHAR matters, for
+/// padding.
 fn sql_type(ty: ColumnType) -> String {
     use ColumnType as T;
     match ty {

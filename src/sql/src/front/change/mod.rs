@@ -1,10 +1,16 @@
-//! INSERT, UPDATE and DELETE that are no point statements: a query finds what to change, then the changes are written.
+//! Executes INSERT, UPDATE and DELETE that are not point statements: a query computes the changes, which are then
+//! written.
 //!
-//! UPDATE and DELETE become a SELECT of the primary key, of the old values of every column that the statement read, and
-//! of the new values. Each change carries the old values, and its storage refuses the lot when a row has become another
-//! one meanwhile; then the statement computes everything again. All rows are collected before the first is written, so
-//! a statement never sees its own changes, and what RETURNING shows is computed before anything is written, so that an
-//! error in it leaves nothing behind.
+//! UPDATE and DELETE become a SELECT of the primary key, the old values of every column that the statement reads, and
+//! the new values. Concurrency control is optimistic. For `UPDATE t SET n = n + 1`:
+//!
+//! 1. The query reads `n = 10` and computes 11.
+//! 2. Another client sets `n = 20`.
+//! 3. The change arrives with the old value 10, so the storage rejects the whole request with `Conflict`.
+//! 4. The statement runs again, reads 20 and writes 21.
+//!
+//! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
+//! computed before the write, so an error in it changes nothing.
 
 mod arbiter;
 mod conflict;
@@ -36,14 +42,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-/// Bounds on statements that change rows.
+/// Limits on DML statements.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeLimits {
-    /// Rows that one statement may change.
+    /// The maximum number of rows that one statement may change.
     pub rows_max: usize,
-    /// Rows of one write: up to this many rows a statement is all or nothing on each replicaset.
+    /// The maximum number of rows in one write. Up to this size, a statement is atomic on each replicaset.
     pub batch_rows_max: usize,
-    /// How often a statement is computed again because rows changed under it.
+    /// The maximum number of retries after concurrent changes of the rows.
     pub retries_max: u32,
 }
 
@@ -53,7 +59,7 @@ impl Default for ChangeLimits {
     }
 }
 
-/// How often a statement looks again for keys that were there after all.
+/// The maximum number of retries after a key that was looked up as absent turned out to exist.
 const DUPLICATES_MAX: u32 = 3;
 
 /// One execution of a statement that changes rows.
@@ -66,17 +72,17 @@ pub struct Changer<'a> {
     pub deadline: Instant,
     /// When the statement began, in microseconds since 1970-01-01 UTC.
     pub now_us: i64,
-    /// Whether INSERT says OVERRIDING SYSTEM VALUE.
+    /// Whether the INSERT has OVERRIDING SYSTEM VALUE.
     pub overrides: bool,
-    /// Memory that each query of it may take on each instance.
+    /// The memory limit of each of the statement's queries on each instance.
     pub memory_bytes_max: usize,
     pub stop: &'a Stop,
 }
 
-/// Looks at the rows of RETURNING before anything is written.
+/// A callback that validates the rows of RETURNING before anything is written.
 pub type RowCheck<'a> = &'a (dyn Fn(&RowSet) -> Result<()> + Sync);
 
-/// What a statement did.
+/// The result of a DML statement.
 pub struct Changed {
     /// Rows changed.
     pub count: u64,
@@ -84,23 +90,23 @@ pub struct Changed {
     pub returned: Option<RowSet>,
 }
 
-/// What a statement is about to do.
+/// The computed changes of a statement, ready to be written.
 struct Plan {
     table: Arc<Table>,
     changes: Vec<RowChange>,
-    /// In place of `changes`, where rows get other keys.
+    /// Used instead of `changes` when the primary key changes.
     moved: Option<Moved>,
     returned: Option<RowSet>,
-    /// Whether rows with the keys of those to insert were looked for, in unique indexes too.
+    /// Whether the keys of the new rows were looked up in secondary unique indexes.
     looked_for_keys: bool,
 }
 
 impl Changer<'_> {
-    /// Carries out the statement. `began_writing` is set before the first write, when the statement can no longer be
-    /// tried again as if nothing had happened. `check` may refuse the rows of RETURNING before that.
+    /// Executes the statement. `began_writing` is set before the first write, after which a retry is no longer safe.
+    /// `check` may reject the rows of RETURNING before that.
     ///
-    /// Errors: those of names and types before anything is written; `DuplicateKey` and the like from the storages;
-    /// `Unknown` when a part was written and the rest was not, with the count.
+    /// Errors: name and type errors before anything is written; `DuplicateKey` and the like from the storages;
+    /// `Unknown`, with the row count, when only some of the rows were written.
     pub async fn run(&self, statement: &Statement, began_writing: &AtomicBool, check: RowCheck<'_>) -> Result<Changed> {
         let mut attempt = 0;
         loop {
@@ -113,7 +119,7 @@ impl Changer<'_> {
             };
             match written {
                 Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
-                // Another row may have got the key since it was looked for.
+                // Another row may have taken the key since the lookup.
                 Err(error)
                     if error.code == Code::DuplicateKey
                         && !error.message.starts_with(IN_PART)
@@ -135,8 +141,8 @@ impl Changer<'_> {
         }
     }
 
-    /// Waits before rows to be changed are looked for: those of a global table are read here, where what was written
-    /// through another instance may not have come yet.
+    /// Waits for this instance to catch up before a global table is read. It is read locally, and writes made through
+    /// other instances may not have arrived yet.
     async fn catch_up(&self, table: &Table) -> Result<()> {
         if table.is_global() { self.cluster.catch_up(self.deadline).await } else { Ok(()) }
     }
@@ -164,7 +170,7 @@ impl Changer<'_> {
         let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
         if !widths.contains(&found) {
-            let message = format!("the query has {found} columns, {} are needed", widths.end());
+            let message = format!("the query has {found} columns, but {} are needed", widths.end());
             return Err(Error::new(Code::InvalidStatement, message));
         }
         let mut rows = Vec::new();
@@ -198,7 +204,7 @@ impl Changer<'_> {
     }
 }
 
-/// An error behind rows that were changed. It is no longer one that can be tried again as if nothing had happened.
+/// Wraps an error that occurred after some rows were changed. The result is never retryable.
 fn in_part(changed: u64, error: Error) -> Error {
     let message = format!("{IN_PART}. {changed} rows were changed, then: {}", error.message);
     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
@@ -223,19 +229,19 @@ pub(in crate::front) fn coerced(table: &Table, column: usize, value: Value) -> R
 
 fn null_violation(table: &Table, column: usize) -> Error {
     let name = &table.columns[column].name;
-    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" can not be null", table.name))
+    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
 }
 
 pub(super) fn quoted(name: &str) -> Ident {
     Ident::with_quote('"', name)
 }
 
-/// The default of a column as far as it is the same for all rows; NULL stands in for one that is computed.
+/// The constant default of a column as an expression. NULL stands in for a computed default.
 fn default_expression(table: &Table, column: usize) -> Expr {
     literal::expression(table.columns[column].default.as_ref().unwrap_or(&Value::Null))
 }
 
-/// A query to build on: the parser's own defaults stand in every clause that we do not fill.
+/// Parses a query to use as a template, so that the clauses we do not fill in have the parser's defaults.
 pub(super) fn template(text: &str) -> Result<Box<Query>> {
     match parse(text)?.statement {
         Statement::Query(query) => Ok(query),

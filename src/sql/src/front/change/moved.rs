@@ -5,20 +5,20 @@ use crate::front::change::Changer;
 use model::{Code, Error, Result, Table, Value};
 use std::sync::Arc;
 
-/// Rows of one statement that may change buckets: each takes two writes, one after the other.
+/// The maximum number of rows that one statement may move between buckets. Each takes two sequential writes.
 const ROWS_MAX: usize = 1_000;
 
-/// Rows that get other keys.
+/// The rows whose primary key changes.
 #[derive(Default)]
 pub(super) struct Moved {
     /// Deletions, then insertions, of rows that keep their buckets: one transaction on each replicaset.
     in_place: (Vec<RowChange>, Vec<RowChange>),
-    /// The others, each with its deletion and its insertion.
+    /// Rows that change buckets, each with its deletion and its insertion.
     away: Vec<(RowChange, RowChange)>,
 }
 
 impl Moved {
-    /// Takes an `Update` that knows the old value of every column.
+    /// Adds an `Update`, which must carry the old value of every column.
     pub fn push(&mut self, table: &Table, change: RowChange) -> Result<()> {
         let RowChange::Update { key, expected, set } = change else {
             return Err(Error::internal("only an update moves a row"));
@@ -29,7 +29,7 @@ impl Moved {
         let mut after = before.clone();
         set.into_iter().for_each(|(at, value)| after[at] = value);
         let keeps_bucket = table.sharding_key().is_none_or(|key| key.iter().all(|at| before[*at] == after[*at]));
-        // What was dropped is not written again.
+        // The values of dropped columns are not written again.
         let is_dropped = |at: &usize| table.columns[*at].hidden && !table.primary_key.contains(at);
         (0..after.len()).filter(is_dropped).for_each(|at| after[at] = Value::Null);
         let (old, new) = (RowChange::Delete { key, expected }, RowChange::Insert { row: after });

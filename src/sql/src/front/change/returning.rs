@@ -1,7 +1,7 @@
-//! RETURNING: what a statement shows of the rows that it changes.
+//! Computes the RETURNING rows of a DML statement.
 //!
-//! Plain columns are taken from the rows; as soon as there is an expression, the engine computes all of it over the
-//! rows as literals.
+//! Plain columns are copied from the changed rows. If the list has any other expression, the engine computes the whole
+//! list over the rows as literals.
 
 use crate::front::change::Changer;
 use crate::front::change::literal_rows::{self, column};
@@ -17,7 +17,7 @@ use sqlparser::ast::{Expr, ObjectNamePart, SelectItem, SelectItemQualifiedWildca
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Rows that one query computes on.
+/// The number of rows that one query processes.
 const CHUNK_ROWS: usize = 1_000;
 
 pub(super) struct Returning {
@@ -32,7 +32,7 @@ enum Output {
 }
 
 impl Returning {
-    /// Reads the list over a table that goes by the name `qualifier`.
+    /// Resolves a RETURNING list against a table that the statement calls `qualifier`.
     pub fn new(items: &[SelectItem], table: &Arc<Table>, qualifier: &str, params: &[Value]) -> Result<Self> {
         let mut returning = Self { table: table.clone(), qualifier: qualifier.to_owned(), outputs: Vec::new() };
         for item in items {
@@ -90,7 +90,7 @@ impl Returning {
         }
     }
 
-    /// The columns that have to be known of each row.
+    /// The columns whose values RETURNING needs.
     pub fn columns_read(&self) -> BTreeSet<usize> {
         let mut read = BTreeSet::new();
         for output in &self.outputs {
@@ -108,7 +108,7 @@ impl Returning {
         read
     }
 
-    /// The list for the engine.
+    /// The SELECT list for the engine.
     fn items(&self) -> Vec<SelectItem> {
         let item = |output: &Output| match output {
             Output::Column { at, .. } => {
@@ -119,7 +119,7 @@ impl Returning {
         self.outputs.iter().map(item).collect()
     }
 
-    /// A column of the result as the table has it; None for what is computed.
+    /// The metadata of a plain output column; None for a computed one.
     fn plain_column(&self, output: &Output) -> Option<ResultColumn> {
         match output {
             Output::Column { at, name } => {
@@ -143,9 +143,9 @@ impl Returning {
 }
 
 impl Changer<'_> {
-    /// What RETURNING shows of these rows, whole rows of the table.
+    /// Computes the RETURNING result for these complete rows of the table.
     ///
-    /// Errors: those of its names, types and values.
+    /// Errors: name, type and evaluation errors in the list.
     pub(super) async fn returned(&self, returning: &Returning, rows: &[Vec<Value>]) -> Result<RowSet> {
         if let Some(columns) = returning.plain_columns() {
             let mut set = RowSet { columns, rows: Vec::new(), count: rows.len() };
@@ -153,7 +153,7 @@ impl Changer<'_> {
             return Ok(set);
         }
         let mut set = RowSet { columns: Vec::new(), rows: Vec::new(), count: 0 };
-        // Without rows the engine still checks names and tells types.
+        // Without rows the engine still checks names and determines types.
         let nothing: [&[Vec<Value>]; 1] = [&[]];
         let chunks: Vec<&[Vec<Value>]> =
             if rows.is_empty() { nothing.to_vec() } else { rows.chunks(CHUNK_ROWS).collect() };

@@ -1,4 +1,4 @@
-//! UPDATE and DELETE as queries: which rows they change, and to what.
+//! Rewrites UPDATE and DELETE as queries that return the rows to change and their new values.
 
 use crate::cluster::{RowChange, Schema, WHOLE_TABLE};
 use crate::front::change::defaults::check_assigned;
@@ -22,7 +22,7 @@ use sqlparser::ast::{
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// A change as a query and what its rows mean.
+/// The query of an UPDATE or DELETE, and the layout of its result rows.
 pub(in crate::front) struct Selected {
     pub table: Arc<Table>,
     pub query: Box<Query>,
@@ -33,16 +33,16 @@ pub(in crate::front) struct Selected {
     read: Vec<usize>,
     /// Columns whose new values follow those; None for a DELETE.
     set: Option<Vec<usize>>,
-    /// Positions among those of values that are computed defaults.
+    /// The positions in `set` of columns that are assigned a computed default.
     defaults: Vec<usize>,
-    /// Whether other tables may bring the same row more than once.
+    /// Whether a join with other tables may return the same row more than once.
     is_joined: bool,
     /// Whether the primary key changes.
     pub moves: bool,
     returning: Option<Returning>,
 }
 
-/// UPDATE and DELETE by their common parts.
+/// The clauses that UPDATE and DELETE have in common.
 struct Parts<'s> {
     with: Option<&'s With>,
     table: &'s Name,
@@ -85,7 +85,7 @@ impl Changer<'_> {
         let selected = self.selected(statement, &*schema)?;
         self.catch_up(&selected.table).await?;
         let mut rows = match selected.moves {
-            // Whole rows are written, with what they were.
+            // Each row takes a deletion and an insertion, and all of them must fit in one batch.
             true => {
                 let limits = ChangeLimits { rows_max: self.limits.batch_rows_max / 2, ..self.limits };
                 Changer { limits, ..*self }.rows(selected.query.clone(), selected.width()).await?
@@ -120,7 +120,7 @@ impl Changer<'_> {
         Ok(Plan { table: selected.table, changes, moved, returned, looked_for_keys: false })
     }
 
-    /// The query that finds what an UPDATE or a DELETE changes.
+    /// Builds the query that finds the rows that an UPDATE or a DELETE changes.
     pub(in crate::front) fn selected(&self, statement: &Statement, schema: &dyn Schema) -> Result<Selected> {
         let names = Names { schema, text: self.text };
         let parts = Parts::of(statement)?;
@@ -146,7 +146,7 @@ impl Changer<'_> {
         let returning =
             parts.returning.map(|items| Returning::new(items, &table, &qualifier.text, self.params)).transpose()?;
         let mut read = match moves {
-            // The row is written anew as a whole.
+            // The whole row is inserted again.
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),
             false => columns_read(&table, values.iter().chain(selection.as_ref())),
         };
@@ -180,7 +180,7 @@ impl Selected {
         self.table.primary_key.len() + self.read.len() + self.set.as_ref().map_or(0, Vec::len)
     }
 
-    /// As PostgreSQL, a row that joins several rows of other tables is changed once, by any of them.
+    /// As in PostgreSQL, a row that joins several rows of other tables is changed once, using any one of them.
     fn keep_first_of_each(&self, rows: &mut Vec<Vec<Value>>) {
         let mut seen = HashSet::new();
         rows.retain(|row| {
@@ -211,7 +211,7 @@ impl Selected {
         Ok(RowChange::Update { key, expected, set })
     }
 
-    /// What is known of a changed row: as it is after an UPDATE, as it was before a DELETE.
+    /// The known values of a changed row: after the change for UPDATE, before it for DELETE.
     fn returned_row(&self, change: &RowChange) -> Result<Vec<Value>> {
         let (key, expected, set) = match change {
             RowChange::Update { key, expected, set } => (key, expected, &set[..]),
@@ -231,16 +231,16 @@ pub(super) fn computed_defaults(table: &Table, assignments: &[Assignment], set: 
     (0..set.len()).filter(is_computed).collect()
 }
 
-/// Refuses to change a column of the primary key where only the row at hand is written.
+/// Rejects an assignment to a primary key column, where the row can only be updated in place.
 pub(super) fn not_in_primary_key(table: &Table, set: &[usize], targets: &[Name], text: &str) -> Result<()> {
     let Some(at) = set.iter().position(|column| table.primary_key.contains(column)) else { return Ok(()) };
     let what = format!("changing column \"{}\" of the primary key is not supported", targets[at].text);
     let error = error_at(Code::Unsupported, what, text, targets[at].at);
-    Err(error.with_hint("delete the row and insert it anew"))
+    Err(error.with_hint("delete the row and insert it again"))
 }
 
-/// The columns outside the primary key that the expressions name. A name in a subquery may mean another table's column;
-/// then one value more is compared, and no harm is done.
+/// The columns outside the primary key that the expressions name. A name in a subquery may belong to another table;
+/// then an extra value is compared, which is harmless.
 pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Expr>) -> Vec<usize> {
     struct Names<'t>(&'t Table, BTreeSet<usize>);
     impl walk::Read for Names<'_> {
@@ -257,16 +257,16 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
     }
     let mut names = Names(table, BTreeSet::new());
     for expr in exprs {
-        // Reading names refuses nothing.
+        // The visitor never fails.
         let _ = walk::read(expr, &mut names);
     }
     names.1.into_iter().collect()
 }
 
-/// The changed table as it stands in FROM.
+/// Builds the FROM item for the target table.
 pub(super) fn target<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result<TableWithJoins> {
     let query = template("SELECT 1 FROM t")?;
-    let SetExpr::Select(select) = *query.body else { return Err(Error::internal("a template is no SELECT")) };
+    let SetExpr::Select(select) = *query.body else { return Err(Error::internal("a template is not a SELECT")) };
     let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("a template has no FROM"))?;
     if let TableFactor::Table { name, alias: known_as, .. } = &mut from.relation {
         let mut parts = vec![ObjectNamePart::Identifier(quoted(&table.name))];
@@ -281,7 +281,7 @@ pub(super) fn target<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result
     Ok(from)
 }
 
-/// A SELECT whose columns are named by their positions: names do not matter, and must not meet.
+/// Builds a SELECT whose columns are named by position, so that their names cannot collide.
 pub(super) fn query_of(items: Vec<Expr>, from: Vec<TableWithJoins>, selection: Option<Expr>) -> Result<Box<Query>> {
     let number = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("c{at}")) };
     query_of_items(items.into_iter().enumerate().map(number).collect(), from, selection)
@@ -294,7 +294,7 @@ pub(super) fn query_of_items(
     selection: Option<Expr>,
 ) -> Result<Box<Query>> {
     let mut query = template("SELECT 1")?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is no SELECT")) };
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
     select.projection = items;
     select.selection = selection;
     select.from = from;

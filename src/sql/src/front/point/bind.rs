@@ -1,7 +1,7 @@
-//! A point plan and its parameters, made into operations.
+//! Binds parameters to a point plan, producing the operations to send.
 //!
-//! This runs on the tx thread for every execution. The buffers are the caller's and are used again; in the common case
-//! (integers and strings of the right type) values are copied from the parameters to the key as bytes.
+//! This runs on the tx thread for every execution. The caller owns and reuses the buffers. In the common case (integers
+//! and strings of the right type), values are copied from the parameters to the key as bytes.
 
 use crate::front::params::wrong_count;
 use crate::front::point::{Action, Exact, Filter, PointPlan, Source, write_exact};
@@ -13,28 +13,28 @@ use model::text::{self, is_read_in_statements};
 use model::{BucketId, Code, ColumnType, Error, Result};
 use std::cmp::Ordering;
 
-/// How an attempt to bind ended.
+/// The result of binding parameters to a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The bound items are all that the statement touches; with none it touches nothing.
+    /// The plan is bound. If it has no items, the statement affects no rows.
     Ready,
-    /// The values are not of the columns' own types: the engine has the rules.
+    /// Some value needs a type conversion, so the engine must run the statement.
     Engine,
 }
 
-/// Buffers for one execution of a plan. Used again and again without allocating.
+/// The buffers for one execution of a plan. They are reused, to avoid allocations.
 #[derive(Debug, Default)]
 pub struct BoundPlan {
-    /// Tuples of an INSERT, keys of everything else, as box takes them, one after the other.
+    /// The tuples of an INSERT or the keys of any other statement, concatenated in box's format.
     items: Vec<u8>,
-    /// Where each item ends, and its bucket (0 in a global table).
+    /// The end offset of each item, and its bucket (0 in a global table).
     ends: Vec<(usize, BucketId)>,
     /// Tarantool's update operations.
     operations: Vec<u8>,
     check: bool,
     /// The filters' values, one after the other.
     filters: Vec<u8>,
-    /// Where each parameter ends in the request; the first starts at `params_start`.
+    /// The end offset of each parameter in the request; the first starts at `params_start`.
     params: Vec<usize>,
     params_start: usize,
     scratch: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct BoundPlan {
 }
 
 impl BoundPlan {
-    /// How many operations there are.
+    /// The number of operations.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
@@ -65,7 +65,8 @@ impl BoundPlan {
             return Ok(());
         }
         let mut reader = Reader::new(bytes);
-        let given = reader.array_len().map_err(|_| Error::new(Code::Argument, "parameters are an array of values"))?;
+        let given =
+            reader.array_len().map_err(|_| Error::new(Code::Argument, "parameters must be an array of values"))?;
         if given != wanted {
             return Err(wrong_count(wanted, given));
         }
@@ -112,7 +113,8 @@ impl PointPlan {
                 }
                 rows.iter().try_for_each(|row| insert_row(row, params, writer, bound))?;
                 if rows.len() > 1 {
-                    // The storages check their own rows only, and write those that are right.
+                    // Check here, because each storage checks only its own rows and the others would still write
+                    // theirs.
                     (0..bound.len()).try_for_each(|at| self.layout.verify(bound.item(at).0))?;
                 }
                 Ok(Outcome::Ready)
@@ -127,12 +129,12 @@ impl PointPlan {
                     let ty = self.layout.table.columns[assignment.column].ty;
                     is_plain &= match assignment.operator {
                         "=" => !is_converted(value, ty),
-                        // NULL + 1 is NULL, which Tarantool's addition does not know.
+                        // NULL + 1 is NULL in SQL, but not in Tarantool's addition.
                         _ => is_integer(value),
                     };
                     msgpack::write_array_len(&mut user, 3);
                     msgpack::write_str(&mut user, assignment.operator);
-                    // Numbers count what users see: a column that was dropped keeps its place, and has none.
+                    // Column numbers count visible columns: a dropped column keeps its position but has no number.
                     let number = self.layout.visible.iter().take_while(|at| **at != assignment.column).count() + 1;
                     msgpack::write_uint(&mut user, number as u64);
                     write_given(value, ty, &mut user)?;
@@ -164,7 +166,7 @@ impl PointPlan {
         out.extend_from_slice(&bound.operations);
     }
 
-    /// Appends the row that the user gets of a stored tuple, and returns true; or false when a filter rejects it.
+    /// Appends the result row for a stored tuple and returns true, or returns false when a filter rejects it.
     ///
     /// Errors: `Argument` or `Corrupted` when the tuple is not one of the table.
     pub fn write_row(&self, bound: &BoundPlan, tuple: &[u8], out: &mut Vec<u8>) -> Result<bool> {
@@ -188,7 +190,7 @@ impl PointPlan {
                 Source::Constant(bytes) => bound.filters.extend_from_slice(bytes),
                 Source::Param(at) => {
                     let value = bound.param(params, *at);
-                    // What is equal to no value may still be less than some: not decided here.
+                    // A value that equals no stored value may still be less than some, so the engine decides.
                     if write_exact(filter.ty, value, &mut bound.filters) != Exact::Is {
                         return Exact::Unclear;
                     }
@@ -281,7 +283,8 @@ fn insert_row(row: &[Source], params: &[u8], writer: &RowWriter<'_>, bound: &mut
     Ok(())
 }
 
-/// Appends a value as `crud` takes it, which knows no escapes in a text for VARBINARY.
+/// Appends a value in the form that `crud` accepts. A string for VARBINARY is converted here, because `crud` does not
+/// process escapes.
 fn write_given(raw: &[u8], ty: ColumnType, out: &mut Vec<u8>) -> Result<()> {
     match ty {
         ColumnType::Varbinary if is_text(raw) => Reader::new(raw).value()?.coerce(ty)?.write_shown(out),
@@ -290,8 +293,8 @@ fn write_given(raw: &[u8], ty: ColumnType, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-/// Whether a statement makes another value of it for a column of the type: a text for a number is read, and a number for a
-/// text is written.
+/// Whether SQL would convert the value for a column of this type, by parsing a string or formatting another value as
+/// one.
 fn is_converted(raw: &[u8], ty: ColumnType) -> bool {
     if is_text(raw) { is_read_in_statements(ty) } else { text::is_text(ty) && *raw != [0xc0] }
 }

@@ -1,12 +1,12 @@
-//! Comparison of a column with a value that came from outside, made into a comparison of stored bytes.
+//! Reduces the comparison of a column with a user-supplied value to a comparison of stored bytes.
 //!
-//! Assignment rounds, pads and cuts; a comparison must not: `id = 1.5` is true of no integer. So a value either has a
-//! stored form that is equal to it, or no row can be equal to it, or it is a case for the engine's wider rules.
+//! Assignment rounds, pads and truncates, but a comparison must not: `id = 1.5` matches no integer. So a value either
+//! has an equal stored form, or equals no stored value, or must be compared by the engine.
 
 use model::msgpack::{self, Reader};
 use model::{ColumnType, Comparand, Value};
 
-/// How a value relates to a column.
+/// Whether a value has an exactly equal stored form in a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exact {
     /// The value's stored form was appended.
@@ -21,7 +21,7 @@ pub enum Exact {
 pub fn write_exact(ty: ColumnType, raw: &[u8], out: &mut Vec<u8>) -> Exact {
     use ColumnType as T;
     match (ty, raw.first()) {
-        // The two that matter for speed: nothing is decoded into a value.
+        // Fast paths for the two most common cases: nothing is decoded into a `Value`.
         (T::BigInt | T::Integer, Some(0x00..=0x7f | 0xe0..=0xff)) if raw.len() == 1 => {
             out.push(raw[0]);
             Exact::Is
@@ -57,10 +57,10 @@ fn write_exact_value(ty: ColumnType, value: Value, out: &mut Vec<u8>) -> Exact {
     }
 }
 
-/// Whether the engine compares the two as what they are, without making one a type that can not tell all values apart.
+/// Whether the engine compares the value with the column exactly, without a lossy conversion.
 fn is_compared_exactly(ty: ColumnType, value: &Value) -> bool {
     use ColumnType as T;
-    // Integers above this have neighbours that a double can not tell apart.
+    // A double cannot distinguish adjacent integers above this.
     const DOUBLE_INTEGER_MAX: i64 = 1 << 53;
     match (ty, value) {
         (T::Char { .. } | T::Json, _) | (T::Varbinary | T::Decimal { .. }, Value::Text(_)) => false,
@@ -106,7 +106,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_a_column_holds_is_equal_to_itself(integer in any::<i32>(), text in ".{0,20}", double in any::<f64>()) {
+        fn values_of_the_column_type_match_exactly(integer in any::<i32>(), text in ".{0,20}", double in any::<f64>()) {
             for (ty, value) in [
                 (ColumnType::Integer, Value::Integer(integer.into())),
                 (ColumnType::BigInt, Value::Integer(i64::from(integer) << 20)),
@@ -118,7 +118,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_judged(bytes in proptest::collection::vec(any::<u8>(), 0..20)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..20)) {
             for ty in [ColumnType::Integer, ColumnType::Text, ColumnType::Uuid, ColumnType::Char { length: 3 }] {
                 write_exact(ty, &bytes, &mut Vec::new());
             }

@@ -1,9 +1,10 @@
-//! Statements on one key or a few, compiled once and carried out on the tx thread without the engine.
+//! Point statements: those on one or a few primary keys, compiled once and executed on the tx thread without the
+//! engine.
 //!
-//! In: a parsed statement and the schema; later, for each execution, raw MessagePack parameters. Out: a `PointPlan`,
-//! kept under the text and the catalog version; later, operations as `crud::wire` has them, each with the bucket that
-//! the router sends it to. What a plan does with its rows is the same as what the engine would do: whenever the
-//! parameters leave that in doubt, `bind` hands the statement to the engine.
+//! `recognise` compiles a parsed statement to a `PointPlan`, which is cached by SQL text and catalog version. For each
+//! execution, `bind` turns raw MessagePack parameters into `crud::wire` operations, each with the bucket that the
+//! router sends it to. A plan must give the same result as the engine, so `bind` hands the statement to the engine
+//! whenever the parameters leave that in doubt.
 
 mod bind;
 mod exact;
@@ -22,9 +23,9 @@ use crud::{Layout, selection::Operator};
 use model::ColumnType;
 use std::sync::Arc;
 
-/// Keys of one `IN` list, beyond which the engine is the better reader.
+/// The maximum number of keys in an `IN` list. The engine reads longer lists more efficiently.
 pub const KEYS_MAX: usize = 64;
-/// Rows of one INSERT.
+/// The maximum number of rows in a point INSERT.
 pub const ROWS_MAX: usize = 1000;
 
 /// A compiled statement. Valid for the catalog version that its `layout` was read at.
@@ -63,10 +64,10 @@ pub struct Select {
     pub metadata: Vec<u8>,
 }
 
-/// Where a value comes from.
+/// The source of a value: a parameter or a constant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The parameter at this place, from 0.
+    /// The parameter at this index, from 0.
     Param(usize),
     /// MessagePack: in a key or a filter as the column stores it, elsewhere as users write it.
     Constant(Vec<u8>),
@@ -85,7 +86,7 @@ pub struct Filter {
 #[derive(Debug)]
 pub struct Assignment {
     pub column: usize,
-    /// `=`, `+` or `-`, as update operations have it.
+    /// `=`, `+` or `-`, as in Tarantool's update operations.
     pub operator: &'static str,
     pub value: Source,
 }

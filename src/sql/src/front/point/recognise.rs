@@ -1,6 +1,7 @@
-//! Whether a statement is on one key or a few, and its compilation when it is.
+//! Recognises point statements and compiles them to a `PointPlan`.
 //!
-//! Only forms whose meaning is certain are taken; everything else, errors included, is the engine path's.
+//! Only forms with an unambiguous meaning are accepted. Everything else, including invalid statements, goes to the
+//! engine.
 
 use crate::cluster::Schema;
 use crate::front::parse::Parsed;
@@ -18,7 +19,7 @@ use model::{ColumnType, Table, Value, msgpack, text};
 use sqlparser::ast::{self, BinaryOperator, Expr, LimitClause, SelectItem, TableFactor};
 use std::sync::Arc;
 
-/// The plan of a point statement; None when the statement is none.
+/// Returns the plan of a point statement; None for any other statement.
 pub fn recognise(parsed: &Parsed, schema: &dyn Schema) -> Option<PointPlan> {
     if parsed.names_asker {
         return None;
@@ -116,7 +117,7 @@ fn assigned(expr: Option<&Expr>, table: &Table, column: usize) -> Option<Source>
     Some(Source::Constant(raw))
 }
 
-/// What WHERE says, when it fixes the primary key.
+/// A WHERE clause that fixes the primary key, split into keys and other filters.
 struct Condition {
     keys: Vec<Vec<Source>>,
     filters: Vec<Filter>,
@@ -190,7 +191,7 @@ fn comparison<'e>(
 
 fn filter(scope: &Scope, column: usize, operator: Operator, value: &Expr) -> Option<Filter> {
     let ty = scope.ty(column);
-    // The order of the others is the engine's to know.
+    // Ordering comparisons of other types are left to the engine.
     let is_simple =
         ty.is_integer() || matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Boolean);
     let value = compared(value, ty).filter(|_| is_simple)??;
@@ -290,8 +291,8 @@ pub(crate) fn metadata<'n>(columns: impl ExactSizeIterator<Item = (&'n str, Colu
     out
 }
 
-/// A type as results name it. Lengths and precisions are the table's affair: expressions have none, so the engine names
-/// none, and a statement's metadata must not depend on the path that it takes.
+/// The name of a type in result metadata. Lengths and precisions are omitted, as the engine omits them: a statement's
+/// metadata must not depend on its execution path.
 pub(crate) fn shown_type(ty: ColumnType) -> String {
     match ty {
         ColumnType::Char { .. } | ColumnType::Varchar { .. } => ColumnType::Text.to_string(),
@@ -319,7 +320,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
         }
     }
     let is_about_key = targets_primary_key(&table, insert.conflict_target.as_deref());
-    // Without a target, DO NOTHING is about all unique keys.
+    // Without a target, DO NOTHING applies to all unique keys.
     let is_about_all = insert.conflict_target.is_none() && insert.on_conflict == OnConflict::Skip;
     let has_others = table.indexes.iter().any(|index| index.unique);
     if !is_about_key || is_about_all && has_others || values.len() > ROWS_MAX {
@@ -364,13 +365,13 @@ fn update(update: &Update, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
     for (name, value) in &update.assignments {
         let column = scope.table.column_position(&name.text)?;
         let is_known = assignments.iter().any(|other| other.column == column);
-        // What numbers are for is the other path's to know.
+        // Repeated, identity and primary key columns are left to the engine path.
         if is_known || scope.table.columns[column].is_always_generated() || scope.table.primary_key.contains(&column) {
             return None;
         }
         assignments.push(assignment(&scope, column, value.as_ref())?);
     }
-    // A key that no row can have: there is nothing to do, and the engine path says so.
+    // No row can have this key; the engine path reports that nothing changed.
     let key = condition.keys.pop()?;
     Some((scope.table, Action::Update { key, assignments }))
 }
@@ -381,7 +382,7 @@ fn assignment(scope: &Scope, column: usize, value: Option<&Expr>) -> Option<Assi
     }
     let Some(Expr::BinaryOp { left, op, right }) = value else { return None };
     let definition = &scope.table.columns[column];
-    // Tarantool adds integers as SQL does, but for NULL, which these columns do not hold.
+    // Tarantool adds integers as SQL does, except for NULL, which these columns cannot hold.
     if !definition.ty.is_integer() || definition.nullable || scope.column(left) != Some(column) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Which statements take the point path, and what they are bound to.
+//! Tests of which statements take the point path, and of the operations that they are bound to.
 
 use super::*;
 use crate::cluster::{OwnedRange, Schema};
@@ -78,9 +78,9 @@ fn plan(text: &str) -> Option<PointPlan> {
     recognise(&parse(text).unwrap(), &schema())
 }
 
-/// Binds and prints: each item, as box takes it, without the bucket; update operations behind it.
+/// Binds a statement and prints each item without its bucket, followed by any update operations.
 fn bound(text: &str, params: &[Value]) -> Result<String, Code> {
-    let plan = plan(text).unwrap_or_else(|| panic!("{text} is no point statement"));
+    let plan = plan(text).unwrap_or_else(|| panic!("{text} is not a point statement"));
     let (mut raw, mut bound) = (Vec::new(), BoundPlan::default());
     Value::Array(params.to_vec()).write_shown(&mut raw);
     let outcome = plan.bind(&raw, &RowWriter::new(&plan.layout, 3000), &mut bound).map_err(|error| error.code)?;
@@ -125,7 +125,7 @@ fn point_statements_are_recognised() {
 }
 
 #[test]
-fn all_others_are_the_engines() {
+fn other_statements_go_to_the_engine() {
     for text in [
         "SELECT * FROM t",
         "SELECT * FROM t WHERE n = 1",
@@ -205,7 +205,7 @@ fn rows_are_complete_and_checked() {
 }
 
 #[test]
-fn updates_are_the_hosts_operations() {
+fn updates_become_tarantool_update_operations() {
     let update = "UPDATE t SET n = n - ?, name = 'ab' WHERE id = ?";
     // Field 1 is the bucket, so column 0 is field 2.
     assert_eq!(bound(update, &[Value::Integer(2), Value::Integer(1)]).unwrap(), "[1] [['-', 4, 2], ['=', 3, 'ab']]");
@@ -218,7 +218,7 @@ fn updates_are_the_hosts_operations() {
 }
 
 #[test]
-fn rows_are_filtered_and_shown() {
+fn rows_are_filtered_and_projected() {
     let plan = plan("SELECT d AS day, id FROM t WHERE id = 1 AND m > ? AND name = 'ab'").unwrap();
     let (mut raw, mut bound) = (Vec::new(), BoundPlan::default());
     Value::Array(vec![Value::Integer(5)]).write_shown(&mut raw);
@@ -235,7 +235,7 @@ fn rows_are_filtered_and_shown() {
     assert_eq!(row(Value::Null, "ab"), None);
     assert_eq!(row(Value::Integer(6), "b"), None);
     let Value::Array(metadata) = ({
-        // Maps are no values: read the names by hand.
+        // `Value` has no maps, so read the names by hand.
         let mut reader = Reader::new(plan.metadata().unwrap());
         let columns = (0..reader.array_len().unwrap()).map(|_| {
             reader.map_len().unwrap();

@@ -1,13 +1,13 @@
-//! The body of a procedure as it was written: statements of SQL among those of PL/pgSQL.
+//! The syntax tree of a procedure body: PL/pgSQL statements with embedded SQL.
 
 use crate::front::statement::Statement;
 use model::{ColumnType, Value};
 use sqlparser::ast::{Expr, Query};
 
-/// A body. Names in it are not looked up yet; `$1` is the first variable.
+/// A parsed body. Its names are not resolved yet; `$1` is the first variable.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Body {
-    /// The parameters, FOUND, the name of who calls, then what DECLARE names.
+    /// The parameters, FOUND, CURRENT_USER, and then the declared variables.
     pub variables: Vec<Variable>,
     pub steps: Vec<Step>,
 }
@@ -16,11 +16,11 @@ pub struct Body {
 pub struct Variable {
     pub name: String,
     pub ty: ColumnType,
-    /// What it begins with; parameters have what the call gives.
+    /// The initial value. Parameters get theirs from the call.
     pub initial: Option<Expr>,
 }
 
-/// The variable that says whether the last statement met a row.
+/// The variable that says whether the last statement found a row.
 pub const FOUND: &str = "found";
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,13 +34,13 @@ pub enum Step {
         value: Expr,
     },
     If {
-        /// IF, ELSIF, ...: a condition, and what is done when it is the first to hold.
+        /// IF, ELSIF, ...: each condition, and the steps to run if it is the first that holds.
         branches: Vec<(Expr, Vec<Step>)>,
         otherwise: Vec<Step>,
     },
     Raise(Raise),
     Return,
-    /// Adds rows to the answer.
+    /// Adds rows to the result.
     ReturnQuery(Box<Query>),
 }
 
@@ -65,7 +65,7 @@ pub fn has_returning(statement: &Statement) -> bool {
 /// RAISE EXCEPTION
 #[derive(Clone, Debug, PartialEq)]
 pub struct Raise {
-    /// What stands between the arguments: one text more than there are of these.
+    /// The message fragments around the arguments: one more than there are arguments.
     pub texts: Vec<String>,
     pub arguments: Vec<Expr>,
     pub hint: Option<Expr>,
@@ -83,7 +83,7 @@ impl Raise {
     }
 }
 
-/// A value as a text, without quotes.
+/// Formats a value as a string, without quotes.
 pub fn shown(value: &Value) -> String {
     match value {
         Value::Text(text) => text.clone(),

@@ -1,5 +1,5 @@
-//! A body that is carried out statement by statement is planned once when it is created, so that a wrong name is found
-//! then and not in a call.
+//! Validates an interpreted procedure by planning its statements at creation, so that a wrong name is reported then and
+//! not at a call.
 
 use crate::front::execute::Execution;
 use crate::front::program::of_variables;
@@ -15,9 +15,9 @@ use sqlparser::ast::Expr;
 use std::sync::Arc;
 
 impl Execution<'_> {
-    /// Plans what the body says, with some value for each variable. Nothing is read.
+    /// Plans the body's statements with a sample value for each variable. No rows are read.
     ///
-    /// Errors: those of names and clauses. What depends on values is left to the calls.
+    /// Errors: invalid names and clauses. Errors that depend on values are left to the calls.
     pub(in crate::front) async fn check_body(&self, routine: &Routine) -> Result<()> {
         let procedure = Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema())?;
         if let Some(script) = procedure.script {
@@ -54,11 +54,11 @@ impl Execution<'_> {
             statements.push(Statement::Query(selecting(expr.clone())?));
         }
         for statement in &statements {
-            // Planning may compute subqueries: what who creates it may not read is left to the calls.
+            // Planning may evaluate subqueries, so skip statements that the creator has no privileges for.
             let needs = rights::needs(statement, &*self.cluster.schema())?;
             match self.cluster.judge(&needs) {
                 Err(error) if error.code == Code::AccessDenied => continue,
-                judged => judged?,
+                authorized => authorized?,
             }
             if let Some(insert) = submit::submission(statement, &*self.cluster.schema()) {
                 inner.check_submission(statement, insert)?;
@@ -73,7 +73,7 @@ impl Execution<'_> {
     }
 }
 
-/// Whether an error says that a statement is wrong whatever the values are.
+/// Whether an error means that the statement is invalid for any values.
 fn is_of_the_text(code: Code) -> bool {
     matches!(
         code,

@@ -1,4 +1,5 @@
-//! From a body to a script: each statement is looked at by itself, and has to be on rows that it names by their keys.
+//! Compiles a procedure body to a `Script`. Each statement is compiled separately, and must address its rows by primary
+//! key.
 
 use crate::cluster::Schema;
 use crate::front::ddl_column::nextval_of;
@@ -21,13 +22,13 @@ use model::{Code, ColumnType, Distribution, Engine, Error, Generated, Program, R
 use sqlparser::ast::{self, BinaryOperator, Expr, Query, SelectItem, TableFactor};
 use std::sync::Arc;
 
-/// Statements of one script, with those of the procedures that it calls.
+/// The maximum number of statements in a script, including those of the procedures that it calls.
 const STATEMENTS_MAX: usize = 1_000;
 const STEPS_MAX: usize = 20_000;
 
 /// Compiles a procedure.
 ///
-/// Errors: `Unsupported` or `InvalidStatement`, naming the statement that can not be part of a transaction on keys.
+/// Errors: `Unsupported` or `InvalidStatement`, naming the statement that a script cannot contain.
 pub(super) fn script(routine: &Routine, schema: &dyn Schema) -> Result<Script> {
     let mut compiler = Compiler { schema, script: Script::default(), statements: 0, as_role: None };
     compiler.script.parameters = routine.parameters.len();
@@ -46,18 +47,18 @@ struct Compiler<'a> {
     schema: &'a dyn Schema,
     script: Script,
     statements: usize,
-    /// Whose rights count; None: those of who calls.
+    /// The role whose privileges apply; None for the caller's.
     as_role: Option<String>,
 }
 
-/// One body on its way into the script.
+/// The compilation state of one procedure body.
 struct Frame<'a> {
-    /// Where its variables begin among those of the script.
+    /// The offset of its variables among those of the script.
     offset: usize,
     types: Vec<ColumnType>,
-    /// The types of what it returns; None when nobody takes it.
+    /// The types of its result columns; None when the result is discarded.
     returned: Option<Vec<ColumnType>>,
-    /// The steps that go to its end.
+    /// The jumps to the end of the body, to be patched.
     ends: Vec<usize>,
     routine: &'a Routine,
     depth: usize,
@@ -100,16 +101,16 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    /// Gives the declared variables what they begin with.
+    /// Emits the steps that initialize the variables.
     fn begin(&mut self, body: &Body, frame: &mut Frame<'_>) -> Result<()> {
         let parameters = frame.routine.parameters.len();
         self.push(Step::Assign { to: frame.offset + parameters, value: constant(Value::Boolean(false)) })?;
-        let asker = match &self.as_role {
+        let caller = match &self.as_role {
             Some(role) => constant(Value::Text(role.clone())),
-            // The outermost body is told.
+            // `Script::run` sets this variable of the outermost body.
             None => column(self.script.parameters + 1),
         };
-        self.push(Step::Assign { to: frame.offset + parameters + 1, value: asker })?;
+        self.push(Step::Assign { to: frame.offset + parameters + 1, value: caller })?;
         for (at, variable) in body.variables.iter().enumerate().skip(parameters + 2) {
             let value = match &variable.initial {
                 Some(initial) => {
@@ -138,7 +139,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Recurses as deep as IFs are nested, which the parser bounds.
+    /// The recursion depth is the nesting depth of IFs, which the parser limits.
     fn steps(&mut self, steps: &[body::Step], frame: &mut Frame<'_>) -> Result<()> {
         for step in steps {
             match step {
@@ -199,12 +200,12 @@ impl<'a> Compiler<'a> {
         Ok(self.moved(program, frame))
     }
 
-    /// The types of the body's variables, and behind them those of the script's.
+    /// The types of the body's variables, followed by those of the script's.
     fn types(&self, frame: &Frame<'_>) -> Vec<ColumnType> {
         [&frame.types[..], &self.script.variables].concat()
     }
 
-    /// The program with its variables where the script has them.
+    /// Relocates the program's variables to their positions in the script.
     fn moved(&mut self, mut program: Program, frame: &Frame<'_>) -> Program {
         self.script.refusal = self.script.refusal.take().or_else(|| check_casts(&program).err());
         for step in &mut program.steps {
@@ -212,7 +213,7 @@ impl<'a> Compiler<'a> {
                 Instruction::Column(position) if *position < ROW && *position < frame.types.len() => {
                     *position += frame.offset
                 }
-                // Above those of the body stand numbers, where they are already.
+                // Positions past the body's variables are sequence values, which need no frame offset.
                 Instruction::Column(position) if *position < ROW => *position -= frame.types.len(),
                 Instruction::NewUuid => self.script.uuids += 1,
                 _ => {}
@@ -221,7 +222,7 @@ impl<'a> Compiler<'a> {
         program
     }
 
-    /// `nextval` gives way to a variable that has the number when the script begins.
+    /// Inlines functions, and replaces each `nextval` with a variable that is filled before the script starts.
     fn with_numbers(&mut self, expr: &Expr, frame: &Frame<'_>) -> Result<Expr> {
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::Budget::default())?;
@@ -237,7 +238,7 @@ impl<'a> Compiler<'a> {
         variable
     }
 
-    /// What an expression needs that is part of no statement.
+    /// Records the privileges needed by an expression outside any statement.
     fn expression_rights(&mut self, expr: &Expr) -> Result<()> {
         self.rights(&Statement::Query(selecting(expr.clone())?))
     }
@@ -277,7 +278,7 @@ impl<'a> Compiler<'a> {
             Statement::Insert(insert) => self.insert(insert, frame)?,
             Statement::Update(update) => {
                 if update.with.is_some() || !update.from.is_empty() || update.returning.is_some() {
-                    return Err(not_on_keys("UPDATE with WITH, FROM or RETURNING is on no single key"));
+                    return Err(not_on_keys("UPDATE with WITH, FROM or RETURNING is not a single-key statement"));
                 }
                 let row = self.row(&update.table, update.alias.as_ref())?;
                 require_sharded(&row.target.layout.table)?;
@@ -286,13 +287,13 @@ impl<'a> Compiler<'a> {
             }
             Statement::Delete(delete) => {
                 if delete.with.is_some() || !delete.using.is_empty() || delete.returning.is_some() {
-                    return Err(not_on_keys("DELETE with WITH, USING or RETURNING is on no single key"));
+                    return Err(not_on_keys("DELETE with WITH, USING or RETURNING is not a single-key statement"));
                 }
                 let row = self.row(&delete.table, delete.alias.as_ref())?;
                 require_sharded(&row.target.layout.table)?;
                 Action::Delete { row: self.keyed(&row, delete.selection.as_ref(), frame)? }
             }
-            other => return Err(not_on_keys(format!("{} is on no key", other.kind()))),
+            other => return Err(not_on_keys(format!("{} is not a single-key statement", other.kind()))),
         };
         self.push(Step::Statement { found, action })?;
         Ok(())
@@ -308,7 +309,7 @@ impl<'a> Compiler<'a> {
                 None => constant(parameter.default.clone().unwrap_or(Value::Null)),
             });
         }
-        // Where the body puts its variables.
+        // The callee's variables will start here.
         let to = self.script.variables.len();
         for (at, value) in values.into_iter().enumerate() {
             self.push(Step::Assign { to: to + at, value })?;
@@ -323,7 +324,7 @@ impl<'a> Compiler<'a> {
     fn target(&self, table: Arc<Table>) -> Result<Target> {
         if table.engine == Engine::Vinyl {
             return Err(not_on_keys(format!(
-                "table \"{}\" is on vinyl, which has no part in transactions",
+                "table \"{}\" is on vinyl, which is not supported in transactions",
                 table.name
             )));
         }
@@ -341,7 +342,7 @@ impl<'a> Compiler<'a> {
         Ok(Row { target: self.target(found)?, qualifier: alias.unwrap_or(table).text.clone(), columns })
     }
 
-    /// The row that a condition names by its key; what else it says has to hold of it.
+    /// Extracts the primary key from a WHERE clause, and compiles the clause as a condition on the row.
     fn keyed(&mut self, row: &Row, selection: Option<&Expr>, frame: &Frame<'_>) -> Result<Keyed> {
         let table = &row.target.layout.table;
         let mut key: Vec<Option<Program>> = vec![None; table.primary_key.len()];
@@ -367,8 +368,8 @@ impl<'a> Compiler<'a> {
                     if let Some(part) = part.filter(|part| key[*part].is_none())
                         && let Ok(value) = self.program(value, None, frame)
                     {
-                        // The row is found by the value as the column has it, and has to meet the condition all the
-                        // same.
+                        // The lookup converts the value to the column's type, so the row must still be checked against
+                        // the original comparison.
                         key[part] = Some(value);
                     }
                 }
@@ -461,7 +462,9 @@ impl<'a> Compiler<'a> {
         let given: Vec<&Vec<Option<Expr>>> = match &insert.source {
             InsertSource::Values(rows) => rows.iter().collect(),
             InsertSource::Defaults => Vec::new(),
-            InsertSource::Query(_) => return Err(not_on_keys("INSERT of a query's rows is on no single key")),
+            InsertSource::Query(_) => {
+                return Err(not_on_keys("INSERT of a query's rows is not a single-key statement"));
+            }
         };
         let columns: Vec<usize> = match &insert.columns {
             Some(names) => names.iter().map(|name| table.require_column(&name.text)).collect::<Result<_>>()?,
@@ -469,7 +472,7 @@ impl<'a> Compiler<'a> {
         };
         if given.iter().any(|row| row.len() != columns.len()) {
             let message = format!(
-                "{} columns of table \"{}\" are to be filled with other numbers of values",
+                "the number of values does not match the {} target columns of table \"{}\"",
                 columns.len(),
                 table.name
             );
@@ -494,12 +497,12 @@ impl<'a> Compiler<'a> {
         Ok(Action::Insert { target: self.target(table)?, verb, rows })
     }
 
-    /// A SELECT of one row, or of none.
+    /// Compiles a SELECT of one row by its key, or a SELECT without FROM.
     fn select(&mut self, query: &Query, into: Taken, frame: &Frame<'_>) -> Result<()> {
         let found = frame.offset + frame.routine.parameters.len();
         let select = plain_select(query)
             .filter(|_| query.limit_clause.is_none())
-            .ok_or_else(|| not_on_keys(format!("\"{query}\" is more than a row by its key")))?;
+            .ok_or_else(|| not_on_keys(format!("\"{query}\" is not a simple lookup of one row by its key")))?;
         let row = match &select.from[..] {
             [] => None,
             [from] if from.joins.is_empty() => match &from.relation {
@@ -507,14 +510,14 @@ impl<'a> Compiler<'a> {
                     if alias.as_ref().is_none_or(|alias| alias.columns.is_empty()) =>
                 {
                     let (Relation::Unqualified(table) | Relation::Public(table)) = Relation::named(name)? else {
-                        return Err(not_on_keys(format!("\"{name}\" is no table")));
+                        return Err(not_on_keys(format!("\"{name}\" is not a table")));
                     };
                     let alias = alias.as_ref().map(|alias| fold(&alias.name));
                     Some(self.row(&table, alias.as_ref())?)
                 }
-                _ => return Err(not_on_keys("a subquery or a function in FROM is on no single key")),
+                _ => return Err(not_on_keys("a subquery or a function in FROM is not a single-key statement")),
             },
-            _ => return Err(not_on_keys("a join is on no single key")),
+            _ => return Err(not_on_keys("a join is not a single-key statement")),
         };
         let mut items = Vec::with_capacity(select.projection.len());
         for item in &select.projection {
@@ -586,7 +589,7 @@ impl Row {
 
 struct Numbers<'c, 'a> {
     compiler: &'c mut Compiler<'a>,
-    /// How many variables the body has: placeholders above them are those of the script itself.
+    /// The number of the body's variables. Higher placeholders refer to the script's own variables.
     variables: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Procedures in Lua, which the module runs.
+//! Validates and calls Lua procedures. The `module` crate runs their bodies.
 
 use crate::front::execute::{Answer, Execution, RowSet};
 use crate::front::queries::ResultColumn;
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 impl Execution<'_> {
     /// Checks a procedure in Lua before it is proposed.
     ///
-    /// Errors: `AccessDenied` for all but `admin`; `Syntax` when it does not compile; what is wrong with ON TABLE.
+    /// Errors: `AccessDenied` for anyone but `admin`; `Syntax` when it does not compile; errors in ON TABLE.
     pub(in crate::front) async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
         if !self.cluster.is_admin() {
             let error = Error::new(Code::AccessDenied, "LANGUAGE lua is for admin: such a procedure can do anything");
@@ -36,7 +36,7 @@ impl Execution<'_> {
         self.cluster.check_lua(routine).await
     }
 
-    /// Runs a procedure in Lua that was judged by these definitions.
+    /// Runs a Lua procedure that was authorized at this definitions version.
     pub(super) async fn lua(&self, routine: &Arc<Routine>, arguments: Vec<Value>, definitions: u64) -> Result<Answer> {
         let owner = || self.cluster.schema().owner_of_routine(&routine.name);
         let acting = if routine.as_owner { self.cluster.asked_by(&owner())? } else { None };
@@ -46,9 +46,9 @@ impl Execution<'_> {
     }
 }
 
-/// Values as the procedure takes them.
+/// Matches positional values to the procedure's parameters, fills in defaults and converts them.
 ///
-/// Errors: `Argument`, and those of values that are not what a parameter is.
+/// Errors: `Argument`, and conversion errors for values of the wrong type.
 pub fn given(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value>> {
     let arguments: Vec<(Option<Name>, Value)> = values.into_iter().map(|value| (None, value)).collect();
     let arguments = arranged(routine, &arguments)?.into_iter().zip(&routine.parameters);
@@ -56,9 +56,9 @@ pub fn given(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value>> {
     arguments.map(|(given, p)| passed(value(given, p).unwrap_or(Value::Null), p)).collect()
 }
 
-/// What the body returned, as `Cluster::run_lua` has it, with the types that the procedure declares.
+/// Converts the output of `Cluster::run_lua` to a result with the procedure's declared types.
 ///
-/// Errors: those of rows that do not have them.
+/// Errors: rows that do not match those types.
 pub fn answer(routine: &Routine, returned: &[u8]) -> Result<Answer> {
     let of_one = [(routine.name.clone(), ColumnType::Json)];
     let columns = if let Returns::Rows(columns) = &routine.returns { columns } else { &of_one[..] };
@@ -73,7 +73,7 @@ pub fn answer(routine: &Routine, returned: &[u8]) -> Result<Answer> {
         for (name, ty) in columns {
             let value = crud::cell::Cell::new(*ty).read(&mut reader).and_then(|value| text::assigned(value, *ty));
             value
-                .map_err(|error| error.about(format_args!("column \"{name}\" of the answer")))?
+                .map_err(|error| error.about(format_args!("column \"{name}\" of the result")))?
                 .write_result(&mut rows);
         }
     }

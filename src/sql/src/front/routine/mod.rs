@@ -1,9 +1,10 @@
-//! Procedures: how a body is read, and the ways to run it.
+//! Stored procedures and functions: parsing, compilation and execution.
 //!
-//! A body that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs by itself,
-//! so that what it reads still holds when it writes; that takes rows that are named by their keys. A body that only
-//! reads, or that is a single statement, is carried out step by step where it was called ([`run`]), and its statements
-//! may be any. One that submits a task beside other statements runs as `BEGIN; ...; COMMIT` does ([`tasks`]).
+//! A procedure that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs
+//! locally, so that the rows it read are unchanged when it writes; its statements must address rows by primary key. A
+//! procedure that only reads, or has a single statement, is interpreted on the instance that received the call
+//! ([`run`]), and may use any statements. A procedure that submits a task along with other statements runs like `BEGIN;
+//! ...; COMMIT` ([`tasks`]).
 
 mod body;
 mod check;
@@ -35,19 +36,19 @@ use std::sync::Arc;
 pub struct Procedure {
     pub routine: Arc<Routine>,
     pub(super) body: Body,
-    /// How the master of its rows runs it, if it is one transaction.
+    /// The script for the master of its rows, if it runs as one transaction there.
     pub script: Option<Script>,
     /// The statements of a body that submits a task, which are one transaction.
     pub(super) transaction: Option<Vec<Statement>>,
-    /// Whether it is one statement and nothing else, with the procedures that it calls.
+    /// Whether it consists of exactly one statement, counting the procedures that it calls.
     pub(super) is_single: bool,
 }
 
 impl Procedure {
-    /// Reads and checks a body against the schema.
+    /// Parses a body and checks it against the schema.
     ///
-    /// Errors: `Syntax` and everything else that is wrong with it; `Unsupported` for a body that writes and can not be
-    /// one transaction.
+    /// Errors: `Syntax` and any other error in the body; `Unsupported` for a body that writes and cannot be one
+    /// transaction.
     pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
         let body = read(&routine, schema)?;
         let mut counts = Counts::default();
@@ -56,7 +57,7 @@ impl Procedure {
         let transaction = if is_single { None } else { tasks::statements(&routine, &body, schema)? };
         let script = match compile::script(&routine, schema) {
             _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
-            // A single statement is all or nothing by itself: the rows that it returns are checked before it writes.
+            // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { refusal: Some(_), .. }) if counts.writes == 0 || is_single => None,
             result => Some(result?),
         };
@@ -64,12 +65,12 @@ impl Procedure {
     }
 }
 
-/// The body with its names looked up.
+/// Parses a body and resolves its names.
 ///
-/// Errors: `Unsupported` for one in Lua, and what is wrong with it.
+/// Errors: `Unsupported` for a Lua procedure, and any error in the body.
 fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     if routine.language == Language::Lua {
-        let message = format!("procedure \"{}\" is in Lua, and no part of a transaction in SQL", routine.name);
+        let message = format!("procedure \"{}\" is in Lua and cannot be part of an SQL transaction", routine.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("CALL it by itself"));
     }
     let in_routine = |mut error: Error| {
@@ -84,7 +85,7 @@ fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     Ok(body)
 }
 
-/// In LANGUAGE sql the last query's rows are the answer.
+/// Makes the last query return its rows, as LANGUAGE sql requires.
 fn answer_with_last(body: &mut Body) {
     if let Some(step) = body.steps.last_mut()
         && let Step::Statement { statement, into: None } = step
@@ -94,9 +95,9 @@ fn answer_with_last(body: &mut Body) {
     }
 }
 
-/// `DO $$ ... $$` as a procedure without a name.
+/// Builds an anonymous procedure from the body of `DO $$ ... $$`.
 ///
-/// Errors: those of its syntax.
+/// Errors: syntax errors in the body.
 pub(super) fn block(text: &str) -> Result<Routine> {
     parse::parse_body(text, Language::Plpgsql, &[])?;
     Ok(Routine {
@@ -114,7 +115,7 @@ pub(super) fn block(text: &str) -> Result<Routine> {
     })
 }
 
-/// The procedure of a name.
+/// Looks up a procedure by name.
 ///
 /// Errors: `NoSuchFunction`.
 pub(super) fn procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<Arc<Routine>> {
@@ -124,7 +125,7 @@ pub(super) fn procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<
     let what = format!("there is no procedure \"{}\"", name.text);
     let error = error_at(Code::NoSuchFunction, what, text, name.at);
     if schema.routine(&name.text).is_some() {
-        return Err(error.with_hint("it is a function: SELECT calls it"));
+        return Err(error.with_hint("it is a function: call it with SELECT"));
     }
     let known = schema.routine_names();
     Err(match nearest(&name.text, known.iter().map(String::as_str)) {
@@ -137,10 +138,10 @@ fn calls_itself(kind: &str, name: &str) -> Error {
     Error::new(Code::InvalidStatement, format!("{kind} \"{name}\" would call itself, perhaps through others"))
 }
 
-/// How many statements of SQL a body has, with those of the procedures that it calls.
+/// Counts the SQL statements of a body, including those of the procedures that it calls.
 #[derive(Default)]
 struct Counts {
-    /// Of any kind, with values that variables begin with.
+    /// Steps of any kind, including the initializers of variables.
     steps: usize,
     statements: usize,
     writes: usize,
@@ -148,7 +149,7 @@ struct Counts {
 }
 
 impl Counts {
-    /// More bodies than a script could have are not looked at.
+    /// The maximum number of bodies to examine; a script could not hold more.
     const BODIES_MAX: usize = 1_000;
 
     /// `outermost` is the procedure that is compiled: the schema may still have the one that it replaces.
@@ -156,7 +157,7 @@ impl Counts {
         self.bodies += 1;
         if depth >= CALL_DEPTH_MAX || self.bodies > Self::BODIES_MAX {
             let message = format!("procedures call one another at most {CALL_DEPTH_MAX} deep");
-            return Err(Error::new(Code::LimitExceeded, message).with_hint("a procedure can not call itself"));
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("a procedure cannot call itself"));
         }
         self.steps += body.variables.iter().filter(|variable| variable.initial.is_some()).count();
         let mut left: Vec<&Vec<Step>> = vec![&body.steps];
@@ -195,13 +196,13 @@ impl Counts {
     }
 }
 
-/// The arguments of a call in the order of the parameters; None where the default counts.
+/// Orders the arguments of a call by parameter; None where the default applies.
 ///
 /// Errors: `Argument`.
 pub(super) fn arranged<'a, T>(routine: &Routine, arguments: &'a [(Option<Name>, T)]) -> Result<Vec<Option<&'a T>>> {
     let wrong = |message: String| {
         let parameters = routine.parameters.iter().map(|parameter| format!("{} {}", parameter.name, parameter.ty));
-        let hint = format!("it is {}({})", routine.name, parameters.collect::<Vec<_>>().join(", "));
+        let hint = format!("the signature is {}({})", routine.name, parameters.collect::<Vec<_>>().join(", "));
         Err(Error::new(Code::Argument, message).with_hint(hint))
     };
     let mut arranged: Vec<Option<&T>> = routine.parameters.iter().map(|_| None).collect();
@@ -212,11 +213,11 @@ pub(super) fn arranged<'a, T>(routine: &Routine, arguments: &'a [(Option<Name>, 
         };
         match (place.and_then(|place| arranged.get_mut(place)), name) {
             (Some(slot), _) if slot.is_none() => *slot = Some(value),
-            (_, Some(name)) => return wrong(format!("\"{}\" is no parameter, or is given twice", name.text)),
+            (_, Some(name)) => return wrong(format!("\"{}\" is not a parameter, or is given twice", name.text)),
             (_, None) => {
                 let (takes, given) = (routine.parameters.len(), arguments.len());
                 return wrong(format!(
-                    "{} \"{}\" takes {takes} arguments, {given} are given",
+                    "{} \"{}\" takes {takes} arguments, but {given} are given",
                     routine.kind, routine.name
                 ));
             }
@@ -229,7 +230,7 @@ pub(super) fn arranged<'a, T>(routine: &Routine, arguments: &'a [(Option<Name>, 
     }
 }
 
-/// A value as a parameter has it.
+/// Converts an argument to its parameter's type.
 fn passed(value: Value, parameter: &Parameter) -> Result<Value> {
     kept(value, parameter.ty).map_err(|mut error| {
         error.message = format!("parameter \"{}\": {}", parameter.name, error.message);
@@ -237,12 +238,12 @@ fn passed(value: Value, parameter: &Parameter) -> Result<Value> {
     })
 }
 
-/// The error of a query whose columns are not as many as what takes them.
+/// The error for a query with the wrong number of columns.
 fn wrong_width(found: usize, wanted: usize) -> Error {
-    Error::new(Code::InvalidStatement, format!("the query has {found} columns, and {wanted} are taken"))
+    Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {wanted} are expected"))
 }
 
-/// A value as a variable has it. The spaces that pad a CHAR do not count.
+/// Converts a value to a variable's type. CHAR padding is removed.
 fn kept(value: Value, ty: ColumnType) -> Result<Value> {
     text::assigned(value, ty).map(|value| unpadded(value, ty))
 }

@@ -1,7 +1,7 @@
-//! Names in a body: those of variables become the placeholders `$1`, `$2`, ... of the statements that read them.
+//! Resolves variable names in a procedure body, replacing them with the placeholders `$1`, `$2`, ...
 //!
-//! A name that could be a column's too is refused, wherever in the statement the column is: what such a statement means
-//! must not change when a table gets a column.
+//! A name that could also refer to a column anywhere in the statement is rejected, so that the statement cannot
+//! silently change its meaning when a table gains a column.
 
 use crate::cluster::Schema;
 use crate::front::routine::body::{Body, Step, Variable};
@@ -15,7 +15,7 @@ use std::collections::HashSet;
 
 /// Puts placeholders in place of the variables of a body of the routine `name`.
 ///
-/// Errors: `InvalidStatement` for a name that is a column's too.
+/// Errors: `InvalidStatement` for a name that could also be a column.
 pub(super) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<()> {
     let names = Names { routine: name, variables: &body.variables, schema };
     let mut left: Vec<&mut Vec<Step>> = vec![&mut body.steps];
@@ -56,7 +56,7 @@ struct Names<'a> {
 }
 
 impl Names<'_> {
-    /// What sees no columns but its own.
+    /// Binds variables in a query or expression that sees no columns from outside itself.
     fn alone(&self, tree: &mut impl walk::Tree) -> Result<()> {
         let mut columns = self.columns();
         columns.of(tree)?;
@@ -105,7 +105,7 @@ impl Names<'_> {
         }
     }
 
-    /// VALUES see no columns of the table, what follows them does.
+    /// VALUES cannot see the table's columns, but ON CONFLICT and RETURNING can.
     fn insert(&self, insert: &mut Insert) -> Result<()> {
         match &mut insert.source {
             InsertSource::Defaults => {}
@@ -154,7 +154,7 @@ impl Columns<'_> {
         self.names.insert(alias.unwrap_or(name).to_owned());
     }
 
-    /// The columns of functions and of the system's tables.
+    /// Adds the columns of functions and system tables.
     fn others(&mut self, schema: &str, name: &str) {
         if let Some(columns) = self.schema.system_columns(schema, name) {
             self.names.extend(columns.iter().map(|(name, _)| (*name).to_owned()));
@@ -225,7 +225,7 @@ impl Change for Placeholders<'_> {
         let Some(at) = self.names.variables.iter().position(|variable| variable.name == name) else { return Ok(()) };
         if !is_qualified && self.columns.contains(&name) {
             let message = format!("\"{name}\" is a variable of \"{}\", and could be a column", self.names.routine);
-            let hint = format!("write {}.{name} for the variable, or name it otherwise", self.names.routine);
+            let hint = format!("write {}.{name} for the variable, or rename it", self.names.routine);
             return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
         }
         *expr = Expr::Value(ast::Value::Placeholder(format!("${}", at + 1)).into());

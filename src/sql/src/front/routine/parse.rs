@@ -1,7 +1,7 @@
-//! From the text of a body to its steps.
+//! Parses a procedure body into steps.
 //!
-//! PL/pgSQL's own words are read here; what stands between them is SQL, which the parser of statements reads. A part
-//! that PL/pgSQL has and this does not is refused by name.
+//! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
+//! is rejected with an error that names it.
 
 use crate::front::asker::{self, ASKER};
 use crate::front::parse::{parse_tokens, word_is};
@@ -18,19 +18,19 @@ use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// IFs inside one another.
+/// The maximum nesting depth of IFs.
 const DEPTH_MAX: usize = 32;
-/// Statements of one body.
+/// The maximum number of statements in a body.
 const STEPS_MAX: usize = 10_000;
 
-/// Parses a body whose parameters are these.
+/// Parses the body of a routine with these parameters.
 ///
-/// Errors: `Syntax` with the place in the body, `Unsupported`, `LimitExceeded`.
+/// Errors: `Syntax` with the position in the body, `Unsupported`, `LimitExceeded`.
 pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> Result<Body> {
     let scanned = scan(text, &TextLimits::default())?;
     if scanned.params_count > parameters.len() {
         let message =
-            format!("the body names ${}, and there are {} parameters", scanned.params_count, parameters.len());
+            format!("the body refers to ${}, but there are {} parameters", scanned.params_count, parameters.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let variable = |name: &str, ty| Variable { name: name.to_owned(), ty, initial: None };
@@ -56,7 +56,7 @@ struct Parse<'a> {
     tokens: Vec<TokenWithSpan>,
     at: usize,
     variables: Vec<Variable>,
-    /// The variable with the name of who calls.
+    /// The index of the variable that holds CURRENT_USER.
     asker: usize,
     steps: usize,
 }
@@ -181,8 +181,8 @@ impl Parse<'_> {
         Ok(())
     }
 
-    /// Statements up to one of these words, which is left, or to the end of the body. IFs that are open wait on a stack
-    /// of their own, so that a body can not exhaust the thread's.
+    /// Parses statements up to one of these words, which is not consumed, or to the end of the body. Open IFs are kept
+    /// on an explicit stack, so that a body cannot overflow the thread's stack.
     fn statements(&mut self, closing: &[&str]) -> Result<Vec<Step>> {
         let mut open: Vec<Open> = Vec::new();
         let mut steps = Vec::new();
@@ -195,7 +195,7 @@ impl Parse<'_> {
             }
             self.steps += 1;
             if self.steps > STEPS_MAX || open.len() >= DEPTH_MAX {
-                let message = format!("a body has at most {STEPS_MAX} statements and {DEPTH_MAX} IFs in one another");
+                let message = format!("a body has at most {STEPS_MAX} statements and {DEPTH_MAX} nested IFs");
                 return Err(Error::new(Code::LimitExceeded, message));
             }
             if self.take("if") {
@@ -242,7 +242,7 @@ impl Parse<'_> {
         Ok(condition)
     }
 
-    /// One statement without other ones in it; None for NULL, which does nothing.
+    /// Parses one simple statement; None for NULL, which does nothing.
     fn statement(&mut self) -> Result<Option<Step>> {
         const OTHERS: [&str; 18] = [
             "loop",
@@ -288,7 +288,7 @@ impl Parse<'_> {
         Ok(step)
     }
 
-    /// The variable that an assignment begins with.
+    /// The target variable, if the next statement is an assignment.
     fn assigned(&self) -> Option<usize> {
         let is_assignment =
             matches!(self.tokens.get(self.at + 1).map(|token| &token.token), Some(Token::Assignment | Token::Eq));
@@ -317,7 +317,7 @@ impl Parse<'_> {
         }
     }
 
-    /// What stands behind RAISE.
+    /// Parses the rest of a RAISE statement.
     fn raise(&mut self) -> Result<Raise> {
         if !self.take("exception") {
             return Err(self.unsupported("RAISE of anything but EXCEPTION"));
@@ -328,10 +328,10 @@ impl Parse<'_> {
         };
         self.at += 1;
         let mut texts = vec![String::new()];
-        let mut signs = format.chars().peekable();
-        while let Some(sign) = signs.next() {
+        let mut chars = format.chars().peekable();
+        while let Some(sign) = chars.next() {
             match (sign, texts.last_mut()) {
-                ('%', Some(text)) if signs.next_if_eq(&'%').is_some() => text.push('%'),
+                ('%', Some(text)) if chars.next_if_eq(&'%').is_some() => text.push('%'),
                 ('%', _) => texts.push(String::new()),
                 (sign, Some(text)) => text.push(sign),
                 (_, None) => {}
@@ -344,7 +344,8 @@ impl Parse<'_> {
             arguments.push(self.argument()?);
         }
         if arguments.len() + 1 != texts.len() {
-            let what = format!("the message has {} times %, and {} values follow", texts.len() - 1, arguments.len());
+            let what =
+                format!("the message has {} % placeholders, but {} values follow", texts.len() - 1, arguments.len());
             return Err(syntax(what, self.text, place));
         }
         let mut hint = None;
@@ -360,7 +361,7 @@ impl Parse<'_> {
                 }
                 self.at += 1;
                 let value = self.argument()?;
-                // An error has the code PROCEDURE, whatever state it names.
+                // ERRCODE is ignored: the error always has the code PROCEDURE.
                 if word != "errcode" {
                     hint = Some(value);
                 }
@@ -373,7 +374,7 @@ impl Parse<'_> {
         Ok(Raise { texts, arguments, hint })
     }
 
-    /// One of several expressions with commas between them.
+    /// Parses one expression of a comma-separated list.
     fn argument(&mut self) -> Result<Expr> {
         let (start, mut depth) = (self.at, 0usize);
         while let Some(token) = self.tokens.get(self.at) {
@@ -395,7 +396,7 @@ impl Parse<'_> {
         self.expression_of(tokens)
     }
 
-    /// The expression that these tokens are: the only column of a SELECT.
+    /// Parses these tokens as an expression, by making them the only column of a SELECT.
     fn expression_of(&self, mut tokens: Vec<TokenWithSpan>) -> Result<Expr> {
         let Some(first) = tokens.first().map(|token| token.span) else { return Err(self.expected("an expression")) };
         let place = Position::of(first.start);
@@ -414,13 +415,13 @@ impl Parse<'_> {
         if let Some(word) = tokens.iter().find(|token| word_is(Some(token), "session_user")) {
             let what = "SESSION_USER in a procedure is not supported";
             let error = error_at(Code::Unsupported, what, self.text, Position::of(word.span.start));
-            return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise who calls"));
+            return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise the caller"));
         }
         asker::take(&mut tokens, self.asker);
         parse_tokens(self.text, tokens, false, false)
     }
 
-    /// A statement of SQL, perhaps with INTO.
+    /// Parses an SQL statement with an optional INTO.
     fn sql(&mut self) -> Result<Step> {
         let (start, place) = (self.at, self.place());
         let into = self.into()?;
@@ -442,7 +443,7 @@ impl Parse<'_> {
         Ok(Step::Statement { statement: Box::new(statement), into })
     }
 
-    /// The statement that begins at a token; it ends with the body's statement.
+    /// Parses the SQL statement from the token `start` to the next semicolon.
     fn sql_of(&mut self, start: usize) -> Result<Statement> {
         self.at = start;
         let mut tokens = self.until(&[]);
@@ -452,7 +453,7 @@ impl Parse<'_> {
         self.parsed(tokens)
     }
 
-    /// Takes `INTO [STRICT] name, ...` out of the statement that comes next.
+    /// Removes `INTO [STRICT] name, ...` from the next statement and returns it.
     fn into(&mut self) -> Result<Option<IntoTarget>> {
         let start = self.at;
         let is_target = |tokens: &[TokenWithSpan], at: usize| {
@@ -492,7 +493,7 @@ impl Parse<'_> {
 
 /// An IF whose END has not come yet.
 struct Open {
-    /// The steps in front of it.
+    /// The steps before it.
     before: Vec<Step>,
     branches: Vec<(Expr, Vec<Step>)>,
     /// The condition of the branch that is being read; None in ELSE.

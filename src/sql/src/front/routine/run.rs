@@ -1,4 +1,4 @@
-//! Procedures on a worker thread: calls, and bodies that are carried out step by step.
+//! Executes CALL and DO on a worker thread: sends a script to its master, or interprets the body step by step.
 
 use crate::cluster::Cluster;
 use crate::front::change::template;
@@ -63,7 +63,7 @@ impl Execution<'_> {
         let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
         match (self.script(routine, script, arguments, definitions).await, again) {
-            // The rows lie on several replicasets, and none was written. A single statement does not need a script.
+            // The rows are on several replicasets, and none was written. A single statement does not need a script.
             (Err(error), Some(arguments)) if error.code == Code::InvalidStatement => {
                 self.body(routine, procedure, arguments).await
             }
@@ -71,7 +71,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Has the master of its rows run a script that was compiled for these definitions.
+    /// Runs a script, compiled for this definitions version, on the master of its rows.
     async fn script(
         &self,
         routine: &Arc<Routine>,
@@ -91,12 +91,12 @@ impl Execution<'_> {
         for (_, sequence) in &script.numbers {
             given.numbers.extend(self.cluster.numbers(sequence, 1, self.deadline).await?);
         }
-        // The router tries again what can be; from here on the statement does not.
+        // From here on only the router may retry, not the executor.
         self.within.began_writing.store(true, Ordering::Relaxed);
         self.cluster.run_script((routine, definitions), given, self.deadline).await.map(Answer::Written)
     }
 
-    /// Carries out a body here.
+    /// Interprets a body on this instance.
     async fn body(&self, routine: &Routine, procedure: &Procedure, mut values: Vec<Value>) -> Result<Answer> {
         let owner = || self.cluster.schema().owner_of_routine(&routine.name);
         let cluster = if routine.as_owner { self.cluster.asked_by(&owner())? } else { None };
@@ -169,24 +169,24 @@ fn first_row(set: &RowSet) -> Result<Vec<Value>> {
     }
 }
 
-/// A body on its way.
+/// The state of a body that is being interpreted.
 struct Run<'a> {
     execution: &'a Execution<'a>,
-    /// With the rights that count.
+    /// The cluster as the effective user: the owner with SECURITY DEFINER, otherwise the caller.
     cluster: Arc<dyn Cluster>,
     routine: &'a Routine,
     types: Vec<ColumnType>,
     values: Vec<Value>,
     now_us: i64,
     changed: u64,
-    /// Rows of the answer, and how many.
+    /// The result rows and their number.
     rows: Vec<u8>,
     count: usize,
 }
 
 impl Surroundings for Run<'_> {
     fn column(&self, position: usize) -> Result<Value> {
-        self.values.get(position).cloned().ok_or_else(|| Error::internal("a body reads a variable that is not there"))
+        self.values.get(position).cloned().ok_or_else(|| Error::internal("a body reads a variable that does not exist"))
     }
 
     fn now(&self) -> Result<i64> {
@@ -214,7 +214,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The same execution with the body's text, variables and rights.
+    /// The same execution with the body's SQL text, variables and privileges.
     fn inner(&self) -> Execution<'_> {
         Execution {
             executor: self.execution.executor,
@@ -234,7 +234,7 @@ impl Run<'_> {
     fn transaction<'s>(&'s self, statements: &'s [Statement]) -> BoxFuture<'s, Result<u64>> {
         Box::pin(async move {
             let schema = self.cluster.schema();
-            // The others take the values of variables as the types of their columns.
+            // Other statements convert variables to the types of their columns.
             let typed = |statement: &Statement| match submission(statement, &*schema) {
                 Some(_) => self.typed(statement),
                 None => Ok(statement.clone()),
@@ -244,13 +244,13 @@ impl Run<'_> {
         })
     }
 
-    /// What expressions of tables can say is computed here, all others by the engine.
+    /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
             if let Some(program) = of_variables(expr, &self.types) {
                 return program.evaluate(self);
             }
-            // As a statement, so that its rights are judged.
+            // Run it as a statement, so that its privileges are checked.
             let query = self.typed(&Statement::Query(selecting(expr.clone())?))?;
             match self.inner().statement(&query).await? {
                 Answer::Rows(set) if set.count == 1 => only(first_row(&set)?),
@@ -264,7 +264,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Carries out steps; returns whether the body goes on behind them. IFs nest as deep as the parser lets them.
+    /// Executes steps; returns false if one of them was RETURN. The parser limits the nesting of IFs.
     fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, Result<bool>> {
         Box::pin(async move {
             for step in steps {
@@ -317,7 +317,7 @@ impl Run<'_> {
     }
 
     async fn statement(&mut self, statement: &Statement, into: Option<&IntoTarget>) -> Result<()> {
-        // A body in LANGUAGE sql that has RETURNING is that statement alone, and its rows are the answer.
+        // A LANGUAGE sql body with RETURNING has only that statement, and its rows are the result.
         let is_answer = self.routine.language == Language::Sql && into.is_none() && has_returning(statement);
         let check = |set: &RowSet| match into {
             Some(into) => self.row_for(into, set).map(|_| ()),
@@ -351,7 +351,7 @@ impl Run<'_> {
         }
     }
 
-    /// The values that INTO takes of these rows, as its variables keep them.
+    /// The values that INTO assigns from these rows, converted to the types of its variables.
     fn row_for(&self, into: &IntoTarget, set: &RowSet) -> Result<Vec<Value>> {
         let IntoTarget { variables, is_strict } = into;
         if *is_strict && set.count != 1 {
@@ -365,7 +365,8 @@ impl Run<'_> {
         variables.iter().zip(row).map(|(variable, value)| kept(value, self.types[*variable])).collect()
     }
 
-    /// The ids of tasks are known only when these are stored, so taking them must not be able to fail.
+    /// Checks the target of a task's `RETURNING id` in advance. The ids are known only after the tasks are stored, so
+    /// assigning them must not fail.
     fn check_task_ids(&self, insert: &Insert, into: Option<&IntoTarget>, is_answer: bool) -> Result<()> {
         let is_one_row = matches!(&insert.source, InsertSource::Values(rows) if rows.len() == 1);
         let types: Vec<ColumnType> = match (into, &self.routine.returns) {
@@ -382,7 +383,7 @@ impl Run<'_> {
         }
     }
 
-    /// Adds rows to the answer.
+    /// Adds rows to the result.
     fn answer(&mut self, answer: &Answer) -> Result<()> {
         let (Answer::Rows(set), Returns::Rows(_)) = (answer, &self.routine.returns) else { return Ok(()) };
         let mut rows = std::mem::take(&mut self.rows);
@@ -408,7 +409,7 @@ impl Run<'_> {
     }
 }
 
-/// Whether the condition of an IF holds. As in PL/pgSQL, a value that is no boolean is read as the text of one.
+/// Whether the condition of an IF holds. As in PL/pgSQL, a non-boolean value is formatted and parsed as a boolean.
 fn holds(condition: Value) -> Result<bool> {
     let truth = match condition {
         Value::Null | Value::Boolean(_) => condition,

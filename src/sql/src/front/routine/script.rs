@@ -1,7 +1,7 @@
-//! A procedure as one transaction: steps that the master of its rows runs without a query engine.
+//! A procedure compiled to steps that the master of its rows runs as one transaction, without the query engine.
 //!
-//! Each statement finds one row by its whole primary key, or inserts rows. Steps only go forward, so a script ends, and
-//! procedures that it calls are part of it.
+//! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
+//! terminates. The procedures that it calls are inlined.
 
 use crate::front::change::coerced;
 use crate::front::routine::body::{Raise, shown};
@@ -14,31 +14,31 @@ use model::{BucketId, Code, ColumnType, Durability, Error, Need, Program, Result
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Positions of programs from here on are columns of the row at hand; those below are variables.
+/// In a program, positions from this one up are columns of the current row; lower ones are variables.
 pub(super) const ROW: usize = 1 << 20;
 
-/// How long a script may run: nothing else does on its instance meanwhile.
+/// The maximum run time of a script, which blocks its instance while it runs.
 const BUSY_MAX: Duration = Duration::from_millis(500);
-/// What all variables may hold together; texts up to the other length are not counted.
+/// The maximum total size of string variables. It is checked only when a string longer than `LONG_BYTES` is assigned.
 const TEXTS_BYTES_MAX: usize = 64 << 20;
 const LONG_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub struct Script {
-    /// The rights that its statements need, each of who calls or of a role.
+    /// The privileges that its statements need, each for a role or, if None, for the caller.
     pub needs: Vec<(Option<String>, Vec<Need>)>,
-    /// Each gives a number to the variable beside it before the script begins.
+    /// Variables that receive the next value of a sequence before the script starts.
     pub numbers: Vec<(usize, Sequence)>,
     pub(super) parameters: usize,
-    /// Types: of the parameters, of FOUND, of the asker's name, of what is declared, and of what those that it calls
-    /// have.
+    /// The types of the variables: parameters, FOUND, CURRENT_USER, declared variables, and those of called procedures.
     pub(super) variables: Vec<ColumnType>,
-    /// How many random UUIDs it may need.
+    /// The maximum number of random UUIDs that it needs.
     pub(super) uuids: usize,
     pub(super) steps: Vec<Step>,
-    /// The columns of its answer, as MessagePack of metadata; without, it answers how many rows it changed.
+    /// The result columns as MessagePack metadata; None if it returns the number of changed rows.
     pub(super) returns: Option<Vec<u8>>,
-    /// Why it is refused as a new procedure. One that is stored runs, and fails only where it reaches the mistake.
+    /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
+    /// the faulty step.
     pub(super) refusal: Option<Error>,
 }
 
@@ -48,12 +48,12 @@ pub(super) enum Step {
         to: usize,
         value: Program,
     },
-    /// A statement, and the variable that says whether it met a row.
+    /// A statement, and the variable that records whether it found a row.
     Statement {
         found: usize,
         action: Action,
     },
-    /// Goes on at another step unless the condition holds.
+    /// Jumps to another step unless the condition holds.
     Unless {
         condition: Program,
         to: usize,
@@ -76,7 +76,7 @@ pub(super) enum Action {
     Insert { target: Target, verb: Verb, rows: Vec<Vec<Program>> },
 }
 
-/// A table and how many buckets it has.
+/// A table and its number of buckets.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub layout: Arc<Layout>,
@@ -91,26 +91,27 @@ pub(super) struct Keyed {
     pub condition: Option<Program>,
 }
 
-/// What becomes of a SELECT's row.
+/// The destination of a SELECT's row.
 #[derive(Debug)]
 pub(super) enum Taken {
-    /// The variables take it; `is_strict`: there has to be one.
+    /// The row is assigned to variables; with `is_strict`, a missing row is an error.
     Into {
         variables: Vec<usize>,
         is_strict: bool,
     },
-    /// It is part of the answer, with these types.
+    /// The row is added to the result, with these types.
     Returned(Vec<ColumnType>),
     Nothing,
 }
 
-/// Where a script runs.
+/// The storage on which a script runs.
 pub trait Site {
-    /// Runs an operation, as `crud::wire` has it, in the script's transaction, and appends the elements of its answer.
+    /// Runs a `crud::wire` operation in the script's transaction, and appends the elements of its response.
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()>;
 }
 
-/// What a script is given: the same when it is tried again, and where its first bucket is looked for.
+/// The inputs of a script. They are fixed in advance, so that retries and the search for its first bucket see the same
+/// values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Given {
     /// Values of the parameters, of their types.
@@ -142,7 +143,7 @@ impl Given {
     pub fn read(reader: &mut Reader<'_>, script: &Script) -> Result<Given> {
         let count = reader.array_len()?;
         let types = script.variables.iter().take(count);
-        // Older builds send dates and times as texts.
+        // Older builds send dates and times as strings.
         let arguments = types.map(|ty| kept(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
         let (user, now_us, uuids) = (reader.str()?.to_owned(), reader.int()?, reader.bin()?.to_vec());
         let numbers = (0..reader.array_len()?).map(|_| reader.int()).collect::<Result<_>>()?;
@@ -151,7 +152,7 @@ impl Given {
 }
 
 impl Script {
-    /// How many UUIDs it has to be given.
+    /// The number of random UUIDs that it needs as input.
     pub fn uuids(&self) -> usize {
         self.uuids
     }
@@ -163,7 +164,7 @@ impl Script {
         self.steps.iter().any(is_such)
     }
 
-    /// The highest durability that a table of it asks for.
+    /// The highest durability among the tables that it writes.
     pub fn durability(&self) -> Durability {
         let tables = self.steps.iter().filter_map(|step| match step {
             Step::Statement { action: Action::Update { row, .. } | Action::Delete { row }, .. } => Some(&row.target),
@@ -173,10 +174,10 @@ impl Script {
         tables.map(|target| target.layout.table.durability).max().unwrap_or_default()
     }
 
-    /// Runs the script and appends its answer, as `Answer::write` has it.
+    /// Runs the script and appends its result, in the format of `StatementResult::write`.
     ///
-    /// Errors: those of its statements; then what it did has to be undone. `SchemaChanged` when it was given what is
-    /// another version's.
+    /// Errors: those of its statements, after which the caller must roll back; `SchemaChanged` when the inputs were
+    /// prepared for another version of the procedure.
     pub fn run(&self, given: &Given, site: &mut dyn Site, out: &mut Vec<u8>) -> Result<()> {
         let fits = given.arguments.len() == self.parameters
             && given.uuids.len() == self.uuids * 16
@@ -226,10 +227,10 @@ struct Run<'a> {
     given: &'a Given,
     site: &'a mut dyn Site,
     values: Vec<Value>,
-    /// How many UUIDs were used.
+    /// The number of UUIDs used so far.
     uuids: std::cell::Cell<usize>,
     changed: u64,
-    /// Rows of the answer, and how many.
+    /// The result rows and their number.
     rows: Vec<u8>,
     count: usize,
 }
@@ -242,7 +243,7 @@ struct Found {
     tuple: Vec<u8>,
 }
 
-/// What a program reads: the variables, and perhaps a stored row.
+/// The inputs of a program: the variables and, optionally, a stored row.
 struct Frame<'a> {
     values: &'a [Value],
     row: Option<(&'a Layout, &'a [u8])>,
@@ -252,7 +253,7 @@ struct Frame<'a> {
 
 impl Surroundings for Frame<'_> {
     fn column(&self, position: usize) -> Result<Value> {
-        let missing = || Error::internal("a procedure reads a column that is not there");
+        let missing = || Error::internal("a procedure reads a column that does not exist");
         let Some(column) = position.checked_sub(ROW) else {
             return self.values.get(position).cloned().ok_or_else(missing);
         };
@@ -332,7 +333,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Carries out a statement; returns whether it met a row.
+    /// Executes a statement; returns whether it found a row.
     fn action(&mut self, action: &Action) -> Result<bool> {
         let changed = match action {
             Action::Select { row, items, into } => return self.select(row.as_ref(), items, into),
@@ -364,7 +365,7 @@ impl Run<'_> {
         RowWriter::new(&row.target.layout, row.target.buckets).key(&mut Reader::new(&parts), out)
     }
 
-    /// Sends an operation; returns its answer's first element.
+    /// Runs an operation; returns the first element of its response.
     fn operate(&mut self, target: &Target, bucket: BucketId, operation: &[u8]) -> Result<Option<Vec<u8>>> {
         let mut answer = Vec::new();
         self.site.operate(&target.layout, bucket, operation, &mut answer)?;
@@ -372,7 +373,7 @@ impl Run<'_> {
         Ok(if reader.array_len()? == 0 { None } else { Some(reader.raw()?.to_vec()) })
     }
 
-    /// The row as it is stored, with its key and bucket, if it is there and meets its condition.
+    /// Returns the stored row with its key and bucket, if it exists and satisfies the condition.
     fn find(&mut self, row: &Keyed) -> Result<Option<Found>> {
         let mut key = Vec::with_capacity(32);
         let Some(bucket) = self.key(row, &mut key)? else { return Ok(None) };

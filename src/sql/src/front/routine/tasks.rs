@@ -1,5 +1,6 @@
-//! Procedures that submit tasks. A script can not, so such a body runs as `BEGIN; ...; COMMIT` does: its statements are
-//! bound to the values of the variables first, and the master then runs them and stores the tasks in one transaction.
+//! Procedures that submit tasks. A script cannot do that, so such a body runs like `BEGIN; ...; COMMIT`: its statements
+//! are first bound to the values of the variables, and the master then runs them and stores the tasks in one
+//! transaction.
 
 use crate::cluster::Schema;
 use crate::front::parse::Parsed;
@@ -16,15 +17,15 @@ use sqlparser::ast::{Expr, Query};
 
 /// The error of a body that submits a task and does more than a transaction can.
 pub(super) fn unsupported(what: &str) -> Error {
-    Error::new(Code::Unsupported, format!("a procedure that submits a task can not have {what}")).with_hint(
-        "it is a list of the statements that BEGIN ... COMMIT takes; leave decisions to the task's handler, or to the \
+    Error::new(Code::Unsupported, format!("a procedure that submits a task cannot have {what}")).with_hint(
+        "use only statements that BEGIN ... COMMIT accepts; leave decisions to the task's handler, or to the \
          caller",
     )
 }
 
 /// The statements of a body that submits a task; None for other bodies.
 ///
-/// Errors: `Unsupported`, naming what keeps them from being one transaction.
+/// Errors: `Unsupported`, naming the construct that prevents running them as one transaction.
 pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<Vec<Statement>>> {
     let submits =
         |step: &Step| matches!(step, Step::Statement { statement, .. } if submission(statement, schema).is_some());
@@ -72,7 +73,7 @@ fn check(statement: &Statement, found: usize, params_count: usize, schema: &dyn 
     }
 }
 
-/// Finds what would be read before the statements in front of it have run.
+/// Finds subqueries and uses of FOUND, which would be evaluated before the earlier statements have run.
 struct Reads {
     found: usize,
     is_found_read: bool,

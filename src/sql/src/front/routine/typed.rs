@@ -1,5 +1,5 @@
-//! Variables in the statements that the engine runs. A variable becomes a literal there, and some literals do not say
-//! their type: NULL, JSON and UUIDs, and a small BIGINT in arithmetic. These get a CAST.
+//! Preserves the types of procedure variables in statements that the engine runs. A variable becomes a literal there,
+//! and some literals lose their type: NULL, JSON, UUIDs, and a small BIGINT in arithmetic. These get a CAST.
 //!
 //! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
 
@@ -74,7 +74,7 @@ fn is_padded(expr: &Expr) -> bool {
 struct Casts<'a> {
     types: &'a [ColumnType],
     values: &'a [Value],
-    /// Of the expressions around the walk's position.
+    /// The usage contexts of the enclosing expressions.
     places: Vec<Place>,
 }
 
@@ -109,7 +109,7 @@ impl Change for Casts<'_> {
         let place = self.places.last().copied();
         let is_lost = match ty {
             ColumnType::Char { .. } if place == Some(Place::PaddedComparison) => true,
-            // A text is compared with values of any type, as a quoted literal is. So is its NULL.
+            // A string, even a NULL one, is compared with values of any type, as a quoted literal is.
             ty if text::is_text(*ty) => value.is_null() && place != Some(Place::Comparison),
             ColumnType::Json | ColumnType::Uuid | ColumnType::Real => true,
             ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Place::Arithmetic),

@@ -1,4 +1,4 @@
-//! What users get: `{metadata={{name=, type=}, ...}, rows={{...}, ...}}`, from stored tuples.
+//! Encodes stored tuples as the result that users receive: `{metadata={{name=, type=}, ...}, rows={{...}, ...}}`.
 
 use crate::layout::Layout;
 use crate::request::Projection;
@@ -6,9 +6,9 @@ use crate::wire::Failure;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Value};
 
-/// Appends a whole result of these stored tuples.
+/// Appends a complete result with these stored tuples.
 ///
-/// Errors: `Argument` or `Corrupted` when a tuple is not one of this table.
+/// Errors: `Argument` or `Corrupted` when a tuple does not belong to this table.
 pub fn write_result<'t>(
     layout: &Layout,
     projection: Option<&Projection>,
@@ -68,12 +68,12 @@ fn write_rows<'t>(
     Ok(())
 }
 
-/// Appends the row that users see of a stored tuple: without the bucket, dates and times as text.
+/// Appends a stored tuple as a user-visible row: without the bucket, and with dates and times as strings.
 ///
 /// Errors: as `write_result`.
 pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let mut fields = Reader::new(tuple);
-    // A storage that is ahead of this router may have more columns.
+    // A storage with a newer schema than this router may return more columns.
     let has_same_width = fields.array_len()? == layout.width() + layout.table.stored_offset();
     if projection.is_none() && layout.is_shown_as_stored && has_same_width {
         if layout.is_sharded() {
@@ -93,31 +93,31 @@ pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8],
     Ok(())
 }
 
-/// Appends a result of these rows with the columns `fields` alone. `metadata` says which columns the rows have; without it
-/// they are the first ones. All three are as they were sent.
+/// Appends a result that projects `rows` onto the columns named in `fields`. `metadata` describes the columns of the
+/// rows; without it the leading columns are kept. All three arguments are raw MessagePack.
 ///
-/// Errors: `Argument` for what is none of that, `NoSuchColumn` for a column that the rows do not have.
+/// Errors: `Argument` for malformed arguments, `NoSuchColumn` for a column that the rows do not have.
 pub fn cut_rows(rows: &[u8], metadata: Option<&[u8]>, fields: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let malformed = |_| Error::new(Code::Argument, "cut_rows takes the rows and the metadata of a result, and names");
     let mut fields = Reader::new(fields);
     let names = (0..fields.array_len().map_err(malformed)?).map(|_| fields.str());
     let names: Vec<&str> = names.collect::<Result<_>>().map_err(malformed)?;
     let known = metadata.map(read_metadata).transpose().map_err(malformed)?;
-    let place = |(at, name): (usize, &&str)| match &known {
+    let position = |(at, name): (usize, &&str)| match &known {
         None => Ok(at),
         Some(known) => known
             .iter()
             .position(|(known, _)| known == name)
             .ok_or_else(|| Error::new(Code::NoSuchColumn, format!("the rows have no column \"{name}\""))),
     };
-    let places: Vec<usize> = names.iter().enumerate().map(place).collect::<Result<_>>()?;
+    let positions: Vec<usize> = names.iter().enumerate().map(position).collect::<Result<_>>()?;
     msgpack::write_map_len(out, 2);
     msgpack::write_str(out, "metadata");
     match &known {
         None => msgpack::write_nil(out),
         Some(known) => {
-            msgpack::write_array_len(out, places.len());
-            places.iter().for_each(|place| out.extend_from_slice(known[*place].1));
+            msgpack::write_array_len(out, positions.len());
+            positions.iter().for_each(|position| out.extend_from_slice(known[*position].1));
         }
     }
     msgpack::write_str(out, "rows");
@@ -127,14 +127,14 @@ pub fn cut_rows(rows: &[u8], metadata: Option<&[u8]>, fields: &[u8], out: &mut V
     for _ in 0..count {
         let values = (0..rows.array_len().map_err(malformed)?).map(|_| rows.raw());
         let values: Vec<&[u8]> = values.collect::<Result<_>>().map_err(malformed)?;
-        msgpack::write_array_len(out, places.len());
+        msgpack::write_array_len(out, positions.len());
         // Lua drops nulls at the end of a row.
-        places.iter().for_each(|place| out.extend_from_slice(values.get(*place).unwrap_or(&&[0xc0][..])));
+        positions.iter().for_each(|position| out.extend_from_slice(values.get(*position).unwrap_or(&&[0xc0][..])));
     }
     Ok(())
 }
 
-/// The columns of a result's metadata: each its name and its bytes.
+/// Returns the name and the raw bytes of each column in a result's metadata.
 fn read_metadata(bytes: &[u8]) -> Result<Vec<(&str, &[u8])>> {
     let mut reader = Reader::new(bytes);
     let mut columns = Vec::new();

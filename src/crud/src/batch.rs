@@ -1,9 +1,10 @@
-//! Runs the operations of one call on a store, as one transaction, and answers each.
+//! Runs the operations of one call on a store as one transaction, and returns a response for each.
 //!
-//! A failing operation is undone alone: Tarantool undoes a failing statement itself, and operations of several
-//! statements are undone to a savepoint. If the commit fails, every operation of the batch failed. Tables of the vinyl
-//! engine yield, which would end a memtx transaction, so their operations are left to the caller, one by one. So are
-//! reads of buckets with rows that may be lost yet, because their answers have to wait until they can not.
+//! A failed operation is rolled back on its own: Tarantool rolls back a failed statement, and multi-statement
+//! operations use a savepoint. If the commit fails, every operation of the batch fails. Operations on vinyl tables
+//! yield, which would abort a memtx transaction, so they are deferred for the caller to run one by one. Reads of
+//! buckets with unconfirmed writes (not yet on all in-sync members) are deferred too, because they must wait for the
+//! confirmation.
 
 use crate::compare::compare;
 use crate::guard::BucketGuard;
@@ -15,27 +16,27 @@ use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Engine, Error, Result, TableId};
 use std::cell::RefCell;
 
-/// Rows in one many-row operation.
+/// Maximum number of rows in one multi-row operation.
 pub const ROWS_MAX: usize = 100_000;
-/// When the answers of a batch have this many bytes together, the operations behind are left undone: their routers send them
-/// again.
+/// Once the responses of a batch reach this size, the remaining operations are refused and their routers resend them.
 pub const ANSWERS_BYTES_MAX: usize = 16 << 20;
-/// Bytes that the answers of a transaction's operations may have together.
+/// Maximum total size of the responses to the operations of one transaction.
 const TRANSACTION_ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// What a batch needs of box. Spaces are named by table id; tuples and keys are whole MessagePack arrays.
+/// The interface to box that a batch uses. Spaces are identified by table id; tuples and keys are whole MessagePack
+/// arrays.
 pub trait Store {
     type Savepoint;
 
     fn begin(&mut self) -> Result<()>;
-    /// Whether a write that the members in sync have to have may begin.
+    /// Checks that enough members are in sync to start a replicated write.
     ///
     /// Errors: `TooFewInSync`.
     fn check_members(&mut self) -> Result<()>;
     /// Waits until the changes are as durable as their tables are. On an error nothing was changed, unless the error is
     /// `Unknown`.
     fn commit(&mut self, durability: Durability) -> Result<()>;
-    /// Waits until nothing that was read can be lost.
+    /// Waits until all data read so far is confirmed, so that a failover cannot lose it.
     ///
     /// Errors: `Timeout`.
     fn settle(&mut self) -> Result<()>;
@@ -45,7 +46,7 @@ pub trait Store {
 
     /// Appends the tuple with this primary key, if there is one; returns whether there is one.
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool>;
-    /// Errors: `DuplicateKey` and what Tarantool refuses.
+    /// Errors: `DuplicateKey`, and errors from Tarantool.
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;
     /// Appends the old tuple, where the engine knows it, if `out` is given. Returns whether there was one.
@@ -58,7 +59,7 @@ pub trait Store {
 pub trait Tables {
     fn layout(&self, id: TableId) -> Option<&Layout>;
 
-    /// Errors: `SchemaChanged` when the table has a definition by now that refuses requests made for this one.
+    /// Errors: `SchemaChanged` when the table's current definition rejects requests built for this layout.
     fn check_present(&self, _layout: &Layout) -> Result<()> {
         Ok(())
     }
@@ -69,13 +70,13 @@ pub trait Tables {
     }
 }
 
-/// Answers in the order of the operations: `ends[i]` is where answer i ends in `bytes`.
+/// Responses in the order of the operations: `ends[i]` is the end offset of response i in `bytes`.
 #[derive(Debug, Default)]
 pub struct Answers {
     pub bytes: Vec<u8>,
     pub ends: Vec<usize>,
-    /// Operations that have no answer yet, by number: their tables yield. Run each with `run_alone`. They are copies,
-    /// because what a call passed in is gone after the commit.
+    /// Operations that were not run because they may yield, with their positions. Run each with `run_alone`. They are
+    /// copies, because the arguments of the call are invalid after the commit.
     pub deferred: Vec<(usize, Vec<u8>)>,
 }
 
@@ -86,23 +87,23 @@ impl Answers {
     }
 }
 
-/// Runs an operation and appends its answer.
+/// A callback that runs an operation and appends its response.
 pub type Steps<'a> = dyn FnMut(&[u8], &mut Vec<u8>) -> Result<()> + 'a;
 
-/// Operations on their way through one transaction.
+/// Runs operations in one transaction.
 pub struct Batch<'a, S, T> {
     pub store: S,
     pub tables: &'a T,
     pub guard: &'a RefCell<BucketGuard>,
-    /// Buckets counted as being written.
+    /// Buckets for which this batch has a write counted in the guard.
     writes: Vec<BucketId>,
-    /// Buckets that were read while rows of them could be lost yet.
+    /// Buckets that were read while they had unconfirmed writes, each with its count of in-doubt writes.
     unsettled: Vec<(BucketId, u32)>,
     /// The tenure in which the batch began.
     tenure: u64,
     scratch: Vec<u8>,
     in_transaction: bool,
-    /// The highest durability that a table written to asks for.
+    /// The highest durability that any written table requires.
     durability: Durability,
 }
 
@@ -121,10 +122,10 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
     }
 
-    /// Runs the operations, all that do not yield in one transaction.
+    /// Runs all operations that do not yield in one transaction, and defers the others.
     pub fn run(mut self, operations: &[&[u8]]) -> Answers {
         let mut answers = Answers { bytes: Vec::with_capacity(operations.len() * 16), ..Answers::default() };
-        // Operations that have read what may be lost yet, and whether they have written too.
+        // Operations that read unconfirmed data, each with whether it also wrote.
         let mut readers: Vec<(usize, bool)> = Vec::new();
         for (at, bytes) in operations.iter().enumerate() {
             let op = match answers.bytes.len() {
@@ -155,7 +156,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
     }
 
-    /// Runs one operation in a transaction of its own and appends its answer.
+    /// Runs one operation in its own transaction and appends its response.
     pub fn run_alone(mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
         self.run_answered(Op::read(&mut Reader::new(bytes)), out);
@@ -166,17 +167,17 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
     }
 
-    /// Runs what asks for operations one after the other, as one transaction: all or none. Each operation's answer is
-    /// that of `crud::wire`, without refusals, which are errors.
+    /// Calls `run` with a callback that executes operations one by one, all in one atomic transaction. Responses have
+    /// the format of `crud::wire`, except that refusals are returned as errors.
     ///
-    /// Errors: those of `run`; `Unknown` when it is not known whether the transaction is kept.
+    /// Errors: those of `run`; `Unknown` when the outcome of the commit is unknown.
     pub fn run_steps(mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
         let result = self.attempt(run);
         let committed = self.commit();
         result.and(committed)
     }
 
-    /// The same as one part of a transaction that `commit` ends: a part that fails is undone alone.
+    /// Like `run_steps`, but leaves the transaction open for `commit`. On failure only this call is rolled back.
     ///
     /// Errors: those of `run`.
     pub fn attempt<R>(&mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<R>) -> Result<R> {
@@ -185,14 +186,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             run(&mut |operation, answer| {
                 let op = Op::read(&mut Reader::new(operation))?;
                 if batch.yields(op.table) {
-                    return Err(Error::internal("an operation that can not be part of a transaction"));
+                    return Err(Error::internal("this operation cannot be part of a transaction"));
                 }
                 batch.run_one(op, answer)
             })
         })
     }
 
-    /// Errors: why nothing was kept; `Unknown` when that is not known.
+    /// Errors: the reason for the rollback; `Unknown` when the outcome is unknown.
     pub fn commit(mut self) -> Result<()> {
         let has_written = self.has_written();
         self.finish().map_err(|unfinished| match unfinished {
@@ -205,7 +206,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         !self.writes.is_empty()
     }
 
-    /// Keeps nothing of the transaction.
+    /// Rolls the transaction back.
     pub fn abandon(mut self) {
         self.store.rollback();
         self.writes.iter().for_each(|bucket| self.guard.borrow_mut().end_write(*bucket));
@@ -214,7 +215,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Applies changes to a global table inside the caller's transaction, all or none; `changes` is the payload of
     /// `Verb::Changes`. Returns how many rows changed.
     ///
-    /// Errors: `Conflict`, `DuplicateKey`, and what Tarantool says.
+    /// Errors: `Conflict`, `DuplicateKey`, and errors from Tarantool.
     pub fn apply_changes(mut self, layout: &Layout, changes: &[u8]) -> Result<u64> {
         self.in_transaction = true;
         self.atomically(|batch| batch.changes(layout, Reader::new(changes)))
@@ -224,7 +225,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.tables.layout(table).is_some_and(|layout| layout.table.engine == Engine::Vinyl)
     }
 
-    /// Whether the operation reads a bucket with rows that may be lost yet.
+    /// Whether the operation reads a bucket with unconfirmed writes.
     fn has_to_wait(&self, op: &Op<'_>) -> bool {
         if op.verb != Verb::Get || !self.tables.layout(op.table).is_some_and(Layout::is_replicated) {
             return false;
@@ -233,7 +234,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         key.and_then(bucket_of_stored).is_ok_and(|bucket| self.unsettled(bucket).is_some())
     }
 
-    /// The number of doubts about a bucket with rows that may be lost yet, other than this batch's own.
+    /// Returns the bucket's count of in-doubt writes if it has unconfirmed writes other than this batch's own.
     fn unsettled(&self, bucket: BucketId) -> Option<u32> {
         let own = || self.writes.iter().filter(|written| **written == bucket).count();
         self.guard.borrow().unsettled(bucket, own)
@@ -243,7 +244,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.guard.borrow().version()
     }
 
-    /// Commits, waits until what was read can not be lost, and lets the buckets go.
+    /// Commits, waits until the data that was read is confirmed, and releases the buckets.
     fn finish(&mut self) -> Result<(), Unfinished> {
         let committed = if self.in_transaction { self.store.commit(self.durability) } else { Ok(()) };
         let in_doubt = matches!(&committed, Err(error) if error.code == Code::Unknown);
@@ -261,20 +262,20 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         settled.map_err(Unfinished::NotSettled)
     }
 
-    /// The answers with errors in place of some.
+    /// Returns a copy of the responses in which some are replaced by errors.
     fn refuse(&self, answers: &Answers, error: impl Fn(usize) -> Option<Error>) -> Answers {
-        let mut told = Answers { deferred: answers.deferred.clone(), ..Answers::default() };
+        let mut replaced = Answers { deferred: answers.deferred.clone(), ..Answers::default() };
         for at in 0..answers.ends.len() {
             match error(at) {
-                Some(error) => wire::write_refused(&mut told.bytes, &error, self.version()),
-                None => told.bytes.extend_from_slice(answers.get(at)),
+                Some(error) => wire::write_refused(&mut replaced.bytes, &error, self.version()),
+                None => replaced.bytes.extend_from_slice(answers.get(at)),
             }
-            told.ends.push(told.bytes.len());
+            replaced.ends.push(replaced.bytes.len());
         }
-        told
+        replaced
     }
 
-    /// Runs one operation and appends its answer, good or bad.
+    /// Runs one operation and appends its result or refusal.
     fn run_answered(&mut self, op: Result<Op<'_>>, out: &mut Vec<u8>) {
         let start = out.len();
         if let Err(error) = op.and_then(|op| self.run_one(op, out)) {
@@ -317,8 +318,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                 wire::write_done_nothing(out);
                 Ok(())
             }
-            Verb::Transaction => Err(Error::internal("a transaction inside another one")),
-            Verb::InsertAbsent => Err(Error::internal("a row that has to be absent is a statement's")),
+            Verb::Transaction => Err(Error::internal("transactions cannot be nested")),
+            Verb::InsertAbsent => Err(Error::internal("InsertAbsent is only valid inside Changes")),
             Verb::Rows | Verb::Upserts => self.rows(layout, op.verb, payload, out),
             Verb::Changes => {
                 let count = self.atomically(|batch| batch.changes(layout, payload))?;
@@ -328,11 +329,11 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
     }
 
-    /// Runs the operations one after the other; the first that fails ends them all.
+    /// Runs the operations in order and stops at the first failure.
     fn transaction(&mut self, mut payload: Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
         let len = payload.array_len()?;
         if len > ROWS_MAX {
-            let message = format!("{len} operations in a transaction, at most {ROWS_MAX} are taken");
+            let message = format!("{len} operations in a transaction, at most {ROWS_MAX} are allowed");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         model::msgpack::write_array_len(out, 1);
@@ -341,12 +342,12 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         for _ in 0..len {
             if out.len() > bytes_max {
                 let mib = TRANSACTION_ANSWER_BYTES_MAX >> 20;
-                let message = format!("the statements of the transaction answer more than {mib} MiB");
-                return Err(Error::new(Code::LimitExceeded, message).with_hint("read fewer rows in it"));
+                let message = format!("the statements of the transaction return more than {mib} MiB");
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("read fewer rows in one transaction"));
             }
             let op = Op::read(&mut payload)?;
             if op.verb == Verb::Transaction || self.yields(op.table) {
-                return Err(Error::internal("an operation that can not be part of a transaction"));
+                return Err(Error::internal("this operation cannot be part of a transaction"));
             }
             self.run_one(op, out)?;
         }
@@ -361,7 +362,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         Ok(())
     }
 
-    /// Runs several statements so that an error leaves none of them behind.
+    /// Runs several statements under a savepoint, so that an error rolls all of them back.
     fn atomically<R>(&mut self, statements: impl FnOnce(&mut Self) -> Result<R>) -> Result<R> {
         let savepoint = self.store.savepoint()?;
         let result = statements(self);
@@ -371,7 +372,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         result
     }
 
-    /// Counts a write to the bucket that a tuple or key begins with.
+    /// Registers a write to the bucket in the first field of a tuple or key.
     fn begin_write(&mut self, layout: &Layout, tuple_or_key: &[u8]) -> Result<()> {
         if !layout.is_sharded() {
             return Ok(());
@@ -416,12 +417,13 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                 result => result?,
             },
             Verb::InsertAbsent => self.insert_absent(layout, tuple)?,
-            _ => return Err(Error::internal("a row is inserted or replaced")),
+            _ => return Err(Error::internal("expected an insert or a replace")),
         }
         Ok(true)
     }
 
-    /// Inserts a row that a statement has not found: when it is there by now, the statement has to look again.
+    /// Inserts a row that a statement found absent. If the row exists by now, returns `Conflict` so that the statement
+    /// retries.
     fn insert_absent(&mut self, layout: &Layout, tuple: &[u8]) -> Result<()> {
         let error = match self.store.insert(layout.table.id, tuple) {
             Err(error) if error.code == Code::DuplicateKey => error,
@@ -470,7 +472,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         Ok(())
     }
 
-    /// Updates a row and appends the new tuple, with values as their columns keep them; undoes it when they do not fit.
+    /// Updates a row and appends the new tuple, with values coerced to their column types. Rolls back if a value does
+    /// not fit.
     fn update_checked(
         &mut self,
         layout: &Layout,
@@ -488,9 +491,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             let start = out.len();
             let is_found = batch.store.update(space, key, operations, out)?;
             if is_found {
-                if check && let Some(kept) = check_tuple(layout, &out[start..])? {
+                if check && let Some(corrections) = check_tuple(layout, &out[start..])? {
                     out.truncate(start);
-                    batch.store.update(space, key, &kept, out)?;
+                    batch.store.update(space, key, &corrections, out)?;
                 }
                 batch.complete_update(layout, &out[start..])?;
             }
@@ -498,19 +501,20 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         })
     }
 
-    /// Verifies the row that an update has left, and derives its columns anew.
+    /// Verifies an updated row and recomputes its derived columns.
     fn complete_update(&mut self, layout: &Layout, tuple: &[u8]) -> Result<()> {
         if !layout.has_derived_columns() {
             return layout.verify(tuple);
         }
         if layout.table.engine == Engine::Vinyl {
-            // The change may have been committed while the row was read, and others write these columns by now.
+            // The schema change may have committed while the read yielded, and other requests now write these columns.
             self.tables.check_present(layout)?;
         }
         self.store.replace(layout.table.id, &layout.completed(tuple)?)
     }
 
-    /// Tarantool's own upsert only logs what goes wrong in its operations; this one returns it.
+    /// Updates the row, or else inserts it. Unlike Tarantool's upsert, which only logs errors in the operations, it
+    /// returns them.
     fn upsert(&mut self, layout: &Layout, tuple: &[u8], key: &[u8], operations: &[u8], check: bool) -> Result<()> {
         self.begin_write(layout, tuple)?;
         let mut scratch = std::mem::take(&mut self.scratch);
@@ -522,8 +526,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         Ok(())
     }
 
-    /// Vinyl of this Tarantool damages its list of writers when a statement that changes nothing, such as an update
-    /// without a row, is followed by another one in the same transaction: there the row is looked for first.
+    /// Updates the row if it exists. On vinyl the row is looked up first: this Tarantool version corrupts its list of
+    /// writers when a no-op statement, such as an update of a missing row, is followed by another in the same
+    /// transaction.
     fn update_if_there(
         &mut self,
         layout: &Layout,
@@ -566,7 +571,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         if len > ROWS_MAX {
             return Err(Error::new(
                 Code::LimitExceeded,
-                format!("{len} rows in one call, at most {ROWS_MAX} are taken"),
+                format!("{len} rows in one call, at most {ROWS_MAX} are allowed"),
             ));
         }
         let (mut count, mut failures) = (0, Vec::new());
@@ -595,7 +600,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.upsert(layout, tuple, key, operations, check).map(|()| true)
     }
 
-    /// The changes of an SQL statement: returns how many rows changed.
+    /// Applies the changes of an SQL statement and returns the number of changed rows.
     fn changes(&mut self, layout: &Layout, mut payload: Reader<'_>) -> Result<u64> {
         let len = payload.array_len()?;
         let mut count = 0;
@@ -610,14 +615,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                     let (key, expected, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
                     self.change_expected(layout, verb, key, expected, operations)?
                 }
-                _ => return Err(Error::internal("a statement changes rows one by one")),
+                _ => return Err(Error::internal("Changes may contain only single-row writes")),
             };
             count += u64::from(changed);
         }
         Ok(count)
     }
 
-    /// Updates or deletes a row that must still be as the statement saw it.
+    /// Updates or deletes a row, provided that it still has the values that the statement read.
     fn change_expected(
         &mut self,
         layout: &Layout,
@@ -649,7 +654,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 }
 
-/// Gives a row the columns that came later than it: Tarantool updates only what is there.
+/// Extends a stored row with the columns added after it was written: Tarantool can only update existing fields.
 ///
 /// Errors: those of the store.
 pub fn pad(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
@@ -665,24 +670,27 @@ pub fn pad(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// What keeps a batch from its answers.
+/// The reason why a batch could not finish.
 enum Unfinished {
-    /// Nothing was done, or whether it was is not known.
+    /// The commit failed, or its outcome is unknown.
     NotCommitted(Error),
-    /// What was written is done; what was read may be lost yet.
+    /// The writes are committed, but the data that was read is not confirmed.
     NotSettled(Error),
 }
 
-/// Why an operation that read what may be lost yet has no answer. Its own writes are done.
+/// Returns the error for an operation whose reads could not be confirmed. Its own writes are committed.
 fn not_answered(cause: &Error, has_written: bool) -> Error {
     if !has_written {
         return cause.clone();
     }
-    Error::new(Code::Unknown, format!("what was to be written is, and can not be answered: {}", cause.message))
-        .with_hint("do not send it again; read what it was to answer")
+    Error::new(
+        Code::Unknown,
+        format!("the write is committed, but its result could not be confirmed: {}", cause.message),
+    )
+    .with_hint("do not repeat the write; read the rows to get its result")
 }
 
-/// Whether the stored tuple has the values of `expected`, an array of field number and value in turns.
+/// Whether the stored tuple has the values of `expected`, an array of alternating field numbers and values.
 fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> {
     let mut expected = Reader::new(expected);
     let pairs = expected.array_len()? / 2;
@@ -701,17 +709,17 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
     Ok(true)
 }
 
-/// Why an operation was left undone whose answer would come behind too many others.
+/// Returns the error for an operation that was not run because the response is already too large.
 pub fn no_room() -> Error {
-    Error::new(Code::NotReady, "the answers to other requests fill the message")
+    Error::new(Code::NotReady, "the response to this batch of requests is full")
 }
 
 fn changed_meanwhile(layout: &Layout) -> Error {
     Error::new(Code::Conflict, format!("a row of table \"{}\" changed while the statement ran", layout.table.name))
 }
 
-/// Refuses a request made for a later definition than this instance has: what it would be checked against may not hold any
-/// more, and what has to hold now is not known here.
+/// Rejects a request built for a newer table definition than this instance has: the local constraints may be obsolete,
+/// and the new ones are not known yet.
 pub fn check_version(layout: &Layout, version: u64) -> Result<()> {
     if layout.table.version >= version {
         return Ok(());
@@ -720,19 +728,19 @@ pub fn check_version(layout: &Layout, version: u64) -> Result<()> {
     Err(Error::new(Code::SchemaChanged, message))
 }
 
-/// Refuses a request that may look for rows in another tier than this instance would.
+/// Rejects a request whose router may disagree with this instance about the tier of the rows.
 #[inline]
 pub fn check_location(layout: &Layout, version: u64) -> Result<()> {
     if version < layout.table.location.switched {
         return Err(Error::new(
             Code::WrongBucket,
-            format!("rows of table \"{}\" have gone to another tier", layout.table.name),
+            format!("rows of table \"{}\" have moved to another tier", layout.table.name),
         ));
     }
     if layout.table.is_relocating() { check_version(layout, version) } else { Ok(()) }
 }
 
-/// Why a table is not served just now.
+/// Returns the error for a table that is not currently served.
 pub fn no_such_table(id: TableId) -> Error {
     let message = format!("table {id} is not on this instance: it was dropped, is not here yet, or is being emptied");
     Error::new(Code::SchemaChanged, message)

@@ -1,18 +1,18 @@
-//! One value on its way into a column, from MessagePack to MessagePack.
+//! Checks one MessagePack value against a column type and converts it to its stored form.
 //!
-//! What already has the column's form is checked in place and copied; anything else takes the long way through
-//! `model::Value::coerce`, which is the one place that knows the conversions. Both ways accept the same values and
-//! store the same values: a property test holds them together.
+//! The fast path checks a value that already has the stored form in place and copies it. The slow path decodes any
+//! other value and calls `model::Value::coerce`, the only place that knows the conversions. A property test checks that
+//! both paths accept and store the same values.
 
 use crate::json;
 use model::msgpack::Reader;
 use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal, text};
 use std::cmp::Ordering;
 
-/// The double that is kept without its sign.
+/// MessagePack of -0.0, which is stored as 0.0.
 const NEGATIVE_ZERO: [u8; 9] = [0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0];
 
-/// How the values of one column are checked and kept.
+/// Checks and encodes the values of one column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
     pub ty: ColumnType,
@@ -23,7 +23,7 @@ impl Cell {
         Self { ty }
     }
 
-    /// Whether clients get other bytes than box stores.
+    /// Whether the encoding sent to clients differs from the stored one.
     pub fn is_converted_for_clients(self) -> bool {
         self.is_temporal() || matches!(self.ty, ColumnType::Decimal { scale: 2.., .. })
     }
@@ -34,8 +34,8 @@ impl Cell {
         matches!(self.ty, Date | Time | Timestamp | TimestampTz)
     }
 
-    /// Whether Tarantool's field type admits values that the column does not, so that a row has to be checked again
-    /// after Tarantool has computed it. Its integers go up to 2^64-1, and infinity less infinity is NaN.
+    /// Whether Tarantool's field type admits values that the column does not, so that a row must be checked again after
+    /// Tarantool has computed it. For example, its integers go up to 2^64-1, and infinity minus infinity is NaN.
     pub fn is_stricter_than_host(self) -> bool {
         use ColumnType::*;
         !matches!(self.ty, Boolean | Varbinary | Uuid)
@@ -58,8 +58,8 @@ impl Cell {
         Ok(())
     }
 
-    /// Consumes one value that is not nil and that the column is searched for, and appends the stored form of the
-    /// nearest one that the column can hold. Returns how the value compares with it: `Equal` when it is the same.
+    /// Consumes a non-nil search value and appends the stored form of the nearest value that the column can hold.
+    /// Returns how the search value compares with that one: `Equal` when it is exact.
     ///
     /// Errors: `WrongType`, `Argument` for broken MessagePack.
     pub fn write_searched(self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<Ordering> {
@@ -76,8 +76,9 @@ impl Cell {
         Ok(side)
     }
 
-    /// Consumes a value as a program sends it. A map or an array for a JSON column becomes its text. A string for VARBINARY
-    /// is its bytes as they are: Lua has no other form for them. A string for a number or a boolean is read as one.
+    /// Consumes a value as a client sends it. A map or an array for a JSON column becomes JSON text. A string for
+    /// VARBINARY is taken as raw bytes, since Lua has no other form for them. A string for a numeric or boolean column
+    /// is parsed.
     ///
     /// Errors: `WrongType`, `Argument`.
     pub fn read(self, reader: &mut Reader<'_>) -> Result<Value> {
@@ -89,9 +90,9 @@ impl Cell {
         }
     }
 
-    /// Checks a value that box computed or holds, in its stored form. Tarantool adds to a REAL in double precision and
-    /// to a DECIMAL with all places: then this returns the form that the column keeps, and None when the value has
-    /// that.
+    /// Checks a stored value that box computed or holds. Tarantool adds to a REAL in double precision and to a DECIMAL
+    /// without rounding; in such cases this returns the corrected stored form. Returns None when the value needs no
+    /// correction.
     ///
     /// Errors: as `write`.
     pub fn check_stored(self, bytes: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -102,15 +103,15 @@ impl Cell {
         if self.is_temporal_out_of_range(&value) {
             return Err(Error::new(Code::ValueOutOfRange, format!("{value} does not fit {}", self.ty)));
         }
-        let kept = value.coerce(self.ty)?;
-        self.check_json(&kept)?;
+        let coerced = value.coerce(self.ty)?;
+        self.check_json(&coerced)?;
         let mut stored = Vec::with_capacity(bytes.len());
-        kept.write_stored(&mut stored);
+        coerced.write_stored(&mut stored);
         Ok((stored != bytes).then_some(stored))
     }
 
-    /// Whether the bytes of one whole object are the stored form of a value of this column, seen without decoding.
-    /// False means only that the long way has to decide.
+    /// Whether one MessagePack object is already the stored form of a value of this column, checked without decoding.
+    /// False only means that the slow path must decide.
     fn fits(self, bytes: &[u8]) -> Result<bool> {
         use ColumnType::*;
         let Some((&marker, _)) = bytes.split_first() else { return Ok(false) };
@@ -126,7 +127,7 @@ impl Cell {
                 decimal_of(bytes).is_some_and(|d| d.scale == scale && d.fit(precision, scale).is_some())
             }
             Text => is_text(marker) && Reader::new(bytes).str().map(|_| true)?,
-            // As many bytes as characters are allowed can not be too many characters.
+            // A string has no more characters than bytes, so the byte length is a sufficient check.
             Varchar { length } => is_text(marker) && Reader::new(bytes).str()?.len() <= length as usize,
             Char { length } => is_text(marker) && is_ascii_of(Reader::new(bytes).str()?, length),
             Json | Date | Time | Timestamp | TimestampTz => false,
@@ -143,7 +144,7 @@ impl Cell {
         }
     }
 
-    /// Whether arithmetic by Tarantool moved a date or time out of the calendar.
+    /// Whether Tarantool's arithmetic moved a date or time out of the supported range.
     fn is_temporal_out_of_range(self, value: &Value) -> bool {
         use model::temporal::{DAYS, MICROS_PER_DAY};
         match *value {
@@ -163,7 +164,7 @@ fn is_ascii_of(text: &str, length: u32) -> bool {
     text.len() == length as usize && text.is_ascii()
 }
 
-/// The integer that the bytes of one object are, if they are one that fits 64 bits with a sign.
+/// Decodes one object as a signed 64-bit integer, if it is one.
 pub(crate) fn integer(bytes: &[u8]) -> Option<i64> {
     Some(match *bytes {
         [marker @ 0x00..=0x7f] => i64::from(marker),
@@ -180,7 +181,8 @@ pub(crate) fn integer(bytes: &[u8]) -> Option<i64> {
     })
 }
 
-/// The integer, if it has the shortest form. Tarantool compares keys by their bytes, so only that form is stored.
+/// Decodes an integer only if it has the shortest encoding. Tarantool compares keys by their bytes, so only that form
+/// is stored.
 fn shortest_integer(bytes: &[u8]) -> Option<i64> {
     let value = integer(bytes)?;
     let len = match value {
@@ -190,7 +192,7 @@ fn shortest_integer(bytes: &[u8]) -> Option<i64> {
         -0x8000_0000..=0xffff_ffff => 5,
         _ => 9,
     };
-    // What is not negative has to be written as unsigned.
+    // Non-negative integers must be encoded as unsigned.
     let is_signed = matches!(bytes[0], 0xd0..=0xd3);
     (bytes.len() == len && is_signed == (value < -0x20)).then_some(value)
 }
@@ -200,7 +202,7 @@ pub(crate) fn double(bytes: &[u8]) -> Option<f64> {
     rest.try_into().ok().map(f64::from_be_bytes)
 }
 
-/// The decimal that the bytes of one object are, if they are one.
+/// Decodes one object as a decimal, if it is one.
 pub(crate) fn decimal_of(bytes: &[u8]) -> Option<Decimal> {
     const EXT: u8 = decimal::EXT_TYPE as u8;
     let payload = match *bytes {
@@ -226,11 +228,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_ways_agree(ty in any_type(), value in sent_value()) {
+        fn fast_and_slow_paths_agree(ty in any_type(), value in sent_value()) {
             let mut sent = Vec::new();
             value.write_stored(&mut sent);
             let ours = write(ty, &sent).map_err(|e| e.code);
-            let mut long_way = Vec::new();
+            let mut slow_path = Vec::new();
             let value = match value {
                 Value::Text(text) if ty == ColumnType::Varbinary => Value::Bytes(text.into_bytes()),
                 value => value,
@@ -242,11 +244,11 @@ mod tests {
             let coerced = kept.and_then(|v| Cell::new(ty).check_json(&v).map(|()| v));
             match coerced {
                 Ok(kept) => {
-                    kept.write_stored(&mut long_way);
+                    kept.write_stored(&mut slow_path);
                     let back = Value::read_stored(&mut Reader::new(&ours.clone().unwrap()), ty).unwrap();
                     prop_assert_eq!(&back, &kept);
                     prop_assert_eq!(Cell::new(ty).check_stored(&ours.unwrap()), Ok(None));
-                    prop_assert_eq!(Cell::new(ty).check_stored(&long_way), Ok(None));
+                    prop_assert_eq!(Cell::new(ty).check_stored(&slow_path), Ok(None));
                 }
                 Err(error) => prop_assert_eq!(ours, Err(error.code)),
             }
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn an_integer_is_stored_in_its_shortest_form_however_it_came() {
+    fn integers_are_stored_in_their_shortest_encoding() {
         let forms = |i: i64| {
             let bytes = i.to_be_bytes();
             let signed = [(0xd0, 7), (0xd1, 6), (0xd2, 4), (0xd3, 0)];
@@ -288,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn arithmetic_by_the_host_is_held_to_the_column() {
+    fn values_computed_by_tarantool_are_checked_against_the_column_type() {
         let stored = |value: Value| {
             let mut out = Vec::new();
             value.write_stored(&mut out);
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_zero_and_one_nan() {
+    fn negative_zero_and_nan_are_normalized() {
         let nan = |number: f64| [&[0xcb][..], &number.to_be_bytes()].concat();
         let zero = [0xcb, 0, 0, 0, 0, 0, 0, 0, 0];
         for ty in [ColumnType::Real, ColumnType::Double] {

@@ -1,12 +1,12 @@
-//! What was read of a whole table, in chunks, and what is kept of those whose rows have not changed since.
+//! A cache for full table scans: splits a table into chunks and keeps the content of those whose rows have not changed.
 //!
-//! A full scan gives the rows in the order of the primary index, slice by slice. Its slices become chunks: each ends at
-//! a tuple, and begins behind the end of the one before it. The next scan of the table goes from chunk to chunk, and
-//! takes what is kept of one instead of its rows. A change of a row drops what is kept of its chunk; the chunk's ends
-//! stay, so that the next scan reads this part again and finds the others as they were.
+//! A full scan returns rows in primary index order, slice by slice. Its slices become chunks: each ends at a tuple and
+//! starts after the end of the previous one. The next scan goes chunk by chunk and uses the cached content instead of
+//! reading the rows. Changing a row invalidates the content of its chunk but keeps the boundaries, so the next scan
+//! rereads only that chunk.
 //!
-//! A scan sees its snapshot, which is older than now. It may take what is kept of a chunk in which nothing has changed
-//! since that snapshot; in any other it reads the rows, and passes over those that the snapshot knows of.
+//! A scan sees its read view, which is in the past. It may use the content of a chunk only if the chunk has not changed
+//! since the read view began. Otherwise it reads the rows and skips those that the read view recorded as changed.
 
 use crate::compare::TupleOrder;
 use crate::layout::Layout;
@@ -16,44 +16,44 @@ use sharding::BucketRange;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is kept of a chunk beside its rows.
+/// The data that is cached for a chunk.
 pub trait Content: Clone {
-    /// The content of a chunk of this many rows, with nothing in it yet.
+    /// Returns empty content for a chunk of this many rows.
     fn of_rows(rows: usize) -> Self;
     /// Whether the content has these columns, so that the rows need not be read.
     fn has(&self, columns: &[usize]) -> bool;
 }
 
-/// What comes with a slice that a scan gives.
+/// The cache entry that a scan returns with a slice.
 #[derive(Clone, Debug)]
 pub struct Kept<C> {
     pub content: C,
-    /// Whether the content stands for the rows, which were not read. Otherwise it is that of the rows, and may be
-    /// filled from them.
+    /// Whether this is a cache hit, so that the rows were not read. Otherwise the slice has the rows, and the caller
+    /// may fill the content from them.
     pub is_complete: bool,
 }
 
-/// The chunks of one table, in the buckets that it was read in.
+/// The chunks of one table, for one set of scanned buckets.
 #[derive(Debug)]
 pub struct Chunks<C> {
     layout: Arc<Layout>,
     buckets: Vec<BucketRange>,
     order: TupleOrder,
     chunks: Vec<Chunk<C>>,
-    /// Whether the last chunk goes on to the end of the table.
+    /// Whether the last chunk extends to the end of the table.
     is_whole: bool,
-    /// Chunks that were given up, for `take_given_up`.
+    /// Discarded chunks, for `take_discarded`.
     given_up: Vec<Chunk<C>>,
-    /// Another number whenever ends of chunks were given up; never the same in two tables' chunks.
+    /// Changes whenever chunk boundaries are removed; unique across tables.
     generation: u64,
 }
 
-/// A part of the table, and what is kept of it.
+/// A key range of the table and its cached content.
 #[derive(Debug)]
 pub struct Chunk<C> {
-    /// The key of the chunk's last tuple, in its positions in a tuple; empty when it goes on to the end of the table.
+    /// The key of the chunk's last tuple, laid out as a tuple; empty when the chunk extends to the end of the table.
     end: Vec<u8>,
-    /// What is kept of the chunk; None when a row of it has changed.
+    /// The cached content; None after a row of the chunk has changed.
     content: Option<C>,
     /// Whether the chunk has no rows.
     is_empty: bool,
@@ -61,7 +61,7 @@ pub struct Chunk<C> {
     changed: u64,
 }
 
-/// The position of a scan: at the beginning of which chunk.
+/// The position of a scan: the chunk that it reads next.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     at: usize,
@@ -73,16 +73,16 @@ fn fresh() -> u64 {
     LAST.fetch_add(1, Ordering::Relaxed) + 1
 }
 
-/// What a scan finds at its place.
+/// The result of looking up a scan's position.
 #[derive(Debug)]
 pub enum Found<'a, C> {
-    /// A chunk that goes to this tuple; empty at the end of the table.
+    /// A chunk that ends at this tuple; `end` is empty at the end of the table.
     Chunk { end: &'a [u8], content: Option<&'a C> },
-    /// Nothing is known from here on.
+    /// The table has no chunks from this position on.
     Unread,
-    /// The scan has come to its end.
+    /// The scan has reached the end of the table.
     AtEnd,
-    /// The ends of chunks that the scan went by are gone.
+    /// The chunk boundaries have changed, so the position is no longer valid.
     Lost,
 }
 
@@ -98,23 +98,23 @@ impl<C: Content> Chunks<C> {
         Self { layout, buckets, order, chunks, is_whole: false, given_up, generation: fresh() }
     }
 
-    /// The version of the table's definition that the chunks were read by.
+    /// The version of the table definition with which the chunks were read.
     pub fn version(&self) -> u64 {
         self.layout.table.version
     }
 
-    /// Whether these are the chunks of a scan of this definition of the table, in these buckets.
+    /// Whether the chunks were built for this table definition and these buckets.
     pub fn are_of(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
         self.version() == layout.table.version && self.buckets == buckets
     }
 
-    /// How many chunks there are, with and without anything that is kept.
+    /// The number of chunks, with or without cached content.
     pub fn count(&self) -> usize {
         self.chunks.len()
     }
 
-    /// Where a scan begins. Chunks without rows are first made part of those behind them, so that tables whose rows go
-    /// at one end and come at the other do not have ever more of them.
+    /// Returns the start position for a scan. First merges empty chunks into their successors, so that queue-like
+    /// tables, with deletes at one end and inserts at the other, do not accumulate chunks.
     pub fn start(&mut self) -> Place {
         let last = self.chunks.len().saturating_sub(1);
         if self.chunks[..last].iter().any(|chunk| chunk.is_empty) {
@@ -132,7 +132,7 @@ impl<C: Content> Chunks<C> {
         Place { at: 0, generation: self.generation }
     }
 
-    /// A row was changed, inserted or deleted at this time.
+    /// Invalidates the chunk of a row that was updated, inserted or deleted at time `now`.
     pub fn change(&mut self, tuple: &[u8], now: u64) {
         let is_before = |chunk: &Chunk<C>| !chunk.end.is_empty() && self.order.compare(&chunk.end, tuple).is_lt();
         let at = self.chunks.partition_point(is_before);
@@ -141,12 +141,12 @@ impl<C: Content> Chunks<C> {
         }
     }
 
-    /// What is at a place, for a scan whose snapshot is of this time.
-    pub(crate) fn find(&self, place: Place, began: u64) -> Found<'_, C> {
-        if place.generation != self.generation {
+    /// Looks up a position for a scan whose read view began at time `began`.
+    pub(crate) fn find(&self, position: Place, began: u64) -> Found<'_, C> {
+        if position.generation != self.generation {
             return Found::Lost;
         }
-        match self.chunks.get(place.at) {
+        match self.chunks.get(position.at) {
             Some(chunk) => {
                 Found::Chunk { end: &chunk.end, content: chunk.content.as_ref().filter(|_| chunk.changed <= began) }
             }
@@ -155,8 +155,8 @@ impl<C: Content> Chunks<C> {
         }
     }
 
-    /// The rows from the last chunk to `end`, which is empty at the end of the table, were just read. What is kept of
-    /// them is good for snapshots of now or later.
+    /// Appends a chunk for the rows just read, from the last chunk up to `end` (empty at the end of the table). Its
+    /// content is valid for read views that begin at `now` or later.
     pub(crate) fn push(&mut self, end: &[u8], content: Option<C>, now: u64) -> Result<()> {
         self.is_whole = end.is_empty();
         let end = if end.is_empty() { Vec::new() } else { self.layout.key_tuple_of(end)? };
@@ -164,51 +164,51 @@ impl<C: Content> Chunks<C> {
         Ok(())
     }
 
-    /// The rows of the chunk at a place were just read, all of them as they are now: what is kept of it. `keeps`: it may be
-    /// something that was not kept before.
-    pub(crate) fn fill(&mut self, place: Place, rows: usize, keeps: bool) -> Option<C> {
-        let chunk = self.chunks.get_mut(place.at)?;
+    /// Returns the content of a chunk whose rows were all just read in their current version. With `may_cache`, creates
+    /// the content if there is none.
+    pub(crate) fn fill(&mut self, position: Place, rows: usize, may_cache: bool) -> Option<C> {
+        let chunk = self.chunks.get_mut(position.at)?;
         chunk.is_empty = rows == 0;
-        if keeps && chunk.content.is_none() {
+        if may_cache && chunk.content.is_none() {
             chunk.content = Some(C::of_rows(rows));
         }
         chunk.content.clone()
     }
 
-    /// Gives up all chunks from a place on: they have grown too large.
-    pub(crate) fn cut(&mut self, place: &mut Place) {
-        self.given_up.extend(self.chunks.drain(place.at..));
+    /// Discards all chunks from a position on, because they have grown too large.
+    pub(crate) fn cut(&mut self, position: &mut Place) {
+        self.given_up.extend(self.chunks.drain(position.at..));
         self.is_whole = false;
-        self.begin_generation(place);
+        self.begin_generation(position);
     }
 
-    /// What was given up since this was asked last, to be dropped where there is time for it.
+    /// Returns the chunks discarded since the last call, so that the caller can drop them when it has time.
     pub fn take_given_up(&mut self) -> Vec<Chunk<C>> {
         std::mem::take(&mut self.given_up)
     }
 
-    fn begin_generation(&mut self, place: &mut Place) {
+    fn begin_generation(&mut self, position: &mut Place) {
         self.generation = fresh();
-        place.generation = self.generation;
+        position.generation = self.generation;
     }
 
-    /// Restarts without chunks, and returns those that there were.
+    /// Resets the cache and returns the previous chunks.
     pub fn renew(&mut self) -> Self {
         let fresh = Self::without_any(Arc::clone(&self.layout), self.buckets.clone(), self.order.clone());
         std::mem::replace(self, fresh)
     }
 
-    /// No row lies behind the chunk at a place.
-    pub(crate) fn end_at(&mut self, place: &mut Place) {
-        if let Some(chunk) = self.chunks.get_mut(place.at).filter(|chunk| !chunk.end.is_empty()) {
+    /// Makes the chunk at a position the last one: the table has no rows after it.
+    pub(crate) fn end_at(&mut self, position: &mut Place) {
+        if let Some(chunk) = self.chunks.get_mut(position.at).filter(|chunk| !chunk.end.is_empty()) {
             chunk.end.clear();
-            self.given_up.extend(self.chunks.drain(place.at + 1..));
+            self.given_up.extend(self.chunks.drain(position.at + 1..));
             self.is_whole = true;
-            self.begin_generation(place);
+            self.begin_generation(position);
         }
     }
 
-    /// Whether a tuple lies behind the end of a chunk.
+    /// Whether a tuple sorts after the end of a chunk.
     pub(crate) fn is_behind(&self, tuple: &[u8], end: &[u8]) -> bool {
         !end.is_empty() && self.order.compare(tuple, end).is_gt()
     }

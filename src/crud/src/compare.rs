@@ -1,11 +1,11 @@
-//! The order of stored values, as Tarantool's indexes have it: null first, then by value.
+//! Compares stored values in the order of Tarantool's indexes: null first, then by value.
 
 use crate::cell::{decimal_of, double, integer};
 use model::ColumnType;
 use model::msgpack::Reader;
 use std::cmp::Ordering;
 
-/// Compares two stored values of one column, each the bytes of one object.
+/// Compares two stored values of one column. Each is one MessagePack object.
 pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
     use ColumnType::*;
     let is_null = |bytes: &[u8]| bytes == [0xc0];
@@ -24,12 +24,12 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
         Boolean => a.cmp(b),
         Char { .. } | Varchar { .. } | Text | Json => text(a).cmp(text(b)),
         Varbinary => Reader::new(a).bin().unwrap_or_default().cmp(Reader::new(b).bin().unwrap_or_default()),
-        // Big-endian fields behind two equal bytes of head.
+        // Big-endian fields after an identical two-byte header.
         Uuid => a.cmp(b),
     }
 }
 
-/// NaN behind all numbers, and equal to itself. No index has it.
+/// Sorts NaN after all numbers and equal to itself. Indexes never contain NaN.
 fn compare_doubles(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
 }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_descends_as_a_whole() {
+    fn descending_order_reverses_all_fields() {
         let tuple = |a: u8, b: u8| vec![0x92, a, b];
         let fields = vec![(0, ColumnType::Integer), (1, ColumnType::Integer)];
         let up = TupleOrder { fields: fields.clone(), descending: false };

@@ -1,7 +1,7 @@
-//! Conditions as users write them, `{'>=', 'age', 18}`, made into comparisons of stored values.
+//! Translates users' conditions, such as `{'>=', 'age', 18}`, into comparisons of stored values.
 //!
-//! A value is compared as it is: where its column can only hold others beside it, the comparison is with the nearest of
-//! those. An integer above 3.4 is one above 3, and none is equal to 3.4.
+//! Values are never rounded. If the column cannot hold a value, the condition is rewritten for the nearest value that
+//! it can hold: for an integer column `> 3.4` becomes `> 3`, and `= 3.4` matches no row.
 
 use crate::layout::Layout;
 use crate::row::write_searched;
@@ -10,16 +10,16 @@ use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, error::nearest};
 use std::cmp::Ordering;
 
-/// Conditions in one request.
+/// Maximum number of conditions in one request.
 pub const CONDITIONS_MAX: usize = 256;
 
 /// A condition of a request.
 pub(crate) struct Asked {
-    /// The operator as it was written: it says which way the rows are read.
+    /// The operator as the user wrote it, which determines the scan direction.
     pub operator: Operator,
     /// The index that the condition names, or that begins with its column.
     pub index: Option<u32>,
-    /// The comparison; None when the condition has no value: all rows meet it.
+    /// The comparison; None when every row matches, as for a condition without a value.
     pub condition: Option<Condition>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn read(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Ve
     }
     let count = reader.array_len().map_err(|_| malformed())?;
     if count > CONDITIONS_MAX {
-        let message = format!("{count} conditions in a request, at most {CONDITIONS_MAX} are taken");
+        let message = format!("{count} conditions in a request, at most {CONDITIONS_MAX} are allowed");
         return Err(Error::new(Code::LimitExceeded, message));
     }
     let all: Vec<Option<Asked>> = (0..count).map(|_| read_one(layout, reader)).collect::<Result<_>>()?;
@@ -49,7 +49,7 @@ fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Asked>> {
     let text = reader.str().map_err(|_| malformed())?;
     let operator = Operator::from_text(text).ok_or_else(|| {
         let hint = "the operators are = == < <= >= >";
-        Error::new(Code::Argument, format!("'{text}' is no operator of a condition")).with_hint(hint)
+        Error::new(Code::Argument, format!("'{text}' is not a condition operator")).with_hint(hint)
     })?;
     let name = reader.str().map_err(|_| malformed())?;
     let (columns, named) = columns_of(layout, name)?;
@@ -66,9 +66,9 @@ fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Asked>> {
     Ok(Some(Asked { operator, index, condition: Some(condition) }))
 }
 
-/// Consumes a value, or an array of values for the first of these columns. Returns what the columns hold nearest to
-/// them, and how the values compare with that; those behind the first that its column can not hold decide nothing and
-/// are left out.
+/// Consumes a value, or an array of values for a prefix of these columns. Returns the nearest values that the columns
+/// can hold, and how the given values compare with them. Values after the first inexact one cannot affect the
+/// comparison and are dropped.
 fn read_values(
     layout: &Layout,
     name: &str,
@@ -85,7 +85,7 @@ fn read_values(
     for &column in &columns[..given] {
         let mut value = Vec::new();
         let is_null = reader.take_nil();
-        let beside = if is_null {
+        let value_side = if is_null {
             msgpack::write_nil(&mut value);
             Ordering::Equal
         } else {
@@ -95,17 +95,17 @@ fn read_values(
             continue;
         }
         if is_null && !layout.table.columns[column].nullable {
-            // Null is less than all that the column holds.
+            // Null sorts before every value of the column.
             side = Ordering::Less;
             continue;
         }
         values.push(value);
-        side = beside;
+        side = value_side;
     }
     Ok((values, side))
 }
 
-/// What a condition's name stands for: an index, else a column, else the primary index.
+/// Resolves the name in a condition to an index, else a column, else the primary index.
 fn columns_of(layout: &Layout, name: &str) -> Result<(Vec<usize>, Option<u32>)> {
     if let Some(index) = layout.table.indexes.iter().find(|index| index.name == name) {
         return Ok((index.columns.clone(), Some(index.id)));
@@ -133,11 +133,11 @@ fn index_starting_with(layout: &Layout, column: usize) -> Option<u32> {
     layout.table.indexes.iter().find(|index| index.columns.first() == Some(&column)).map(|index| index.id)
 }
 
-/// The number of the index that a request names, or numbers; the primary one is 0.
+/// Consumes an index name or number and returns the number; the primary index is 0.
 ///
 /// Errors: `NoSuchIndex` with the nearest name, `Argument` for anything else.
 pub fn read_index(layout: &Layout, reader: &mut Reader<'_>) -> Result<u32> {
-    let malformed = |_| Error::new(Code::Argument, "an index is given by its name or its number");
+    let malformed = |_| Error::new(Code::Argument, "an index must be given by name or number");
     let Ok(name) = { *reader }.str() else {
         let number = reader.uint().map_err(malformed)?;
         let number = u32::try_from(number).unwrap_or(u32::MAX);
@@ -159,5 +159,5 @@ pub fn read_index(layout: &Layout, reader: &mut Reader<'_>) -> Result<u32> {
 }
 
 fn malformed() -> Error {
-    Error::new(Code::Argument, "conditions are an array of {operator, column or index, value}")
+    Error::new(Code::Argument, "conditions must be an array of {operator, column or index, value}")
 }

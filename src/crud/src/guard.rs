@@ -1,24 +1,24 @@
-//! The buckets that this instance serves now, and the reads and writes that are busy with them.
+//! Tracks which buckets this instance serves, and the reads and writes in progress on them.
 //!
-//! Every read and write passes here. Writes are counted for each bucket until they are committed, so that a move that
-//! locks a bucket knows when the last one is through; scans are listed with their ranges, so that the rows of a bucket
-//! that has left are kept while one of them reads.
+//! Every read and write is checked here. Writes are counted per bucket until they commit, so that a move can wait for
+//! the last write to a bucket that it has locked. Scans are registered with their ranges, so that the rows of a moved
+//! bucket are not deleted while a scan reads them.
 
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
 use sharding::sizes::{Grid, Traffic};
 use std::collections::BTreeMap;
 
-/// What this instance does with a bucket.
+/// The state of a bucket on this instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum BucketState {
-    /// Nothing: another replicaset owns it. Rows of it that are still here are not shown.
+    /// Owned by another replicaset. Any rows that remain here are hidden.
     #[default]
     Foreign,
     /// The bucket's rows are arriving. Neither reads nor writes.
     Receiving,
-    /// Owned; reads only, until the old owner has said that it serves it no more, or while the last changes are
-    /// handed over.
+    /// Owned, but read-only: until the old owner confirms that it has stopped serving the bucket, or while the last
+    /// changes are handed over.
     ReadOnly,
     /// Owned: reads and writes.
     Active,
@@ -33,7 +33,7 @@ struct Slot {
     writes_in_flight: u32,
 }
 
-/// Names a running scan.
+/// Identifies a running scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanId(u64);
 
@@ -44,9 +44,9 @@ pub struct BucketGuard {
     slots: Vec<Slot>,
     first: BucketId,
     is_master: bool,
-    /// How often this instance has become the master.
+    /// The number of times that this instance has become the master.
     tenures: u64,
-    /// Whether what this instance has from the masters before it may be lost yet: others in sync may lack it.
+    /// Whether data inherited from previous masters is still unconfirmed: other in-sync members may lack it.
     inherits: bool,
     /// Whether this instance has a lease: a master serves only as long as it is certain that there is no other.
     has_lease: bool,
@@ -54,7 +54,7 @@ pub struct BucketGuard {
     instance: String,
     scans: Vec<(ScanId, Vec<BucketRange>)>,
     scans_opened: u64,
-    /// Writes that ended without it being known whether they are kept, since all of the bucket were known to be.
+    /// Per bucket, the number of writes with an unknown outcome since the bucket was last confirmed.
     doubts: BTreeMap<BucketId, u32>,
     grid: Grid,
     traffic: Vec<Traffic>,
@@ -93,17 +93,18 @@ impl BucketGuard {
         self.is_master
     }
 
-    /// Sets the name under which refusals speak of this instance.
+    /// Sets the instance name that is used in error messages.
     pub fn set_instance(&mut self, name: &str) {
         if self.instance != name {
             self.instance = name.to_owned();
         }
     }
 
-    /// Sets what the catalog says: a new version, and whether this instance may write. Buckets are set apart.
+    /// Sets the catalog version, the tier's buckets and whether this instance is the master. Bucket states are set
+    /// separately.
     ///
-    /// Returns the number of the tenure when this instance has become the master: all that it has is in doubt then,
-    /// until `inherited` is told that it is kept.
+    /// Returns the tenure number if this instance has just become the master. All its data is then unconfirmed until
+    /// `confirm_inherited` is called.
     pub fn set_version(&mut self, version: u64, buckets: BucketRange, is_master: bool) -> Option<u64> {
         let begins = is_master && !self.is_master;
         self.version = version;
@@ -119,19 +120,19 @@ impl BucketGuard {
         Some(self.tenures)
     }
 
-    /// The number of the present tenure, or of the last one.
+    /// The number of the current tenure, or of the last one.
     pub fn tenure(&self) -> u64 {
         self.tenures
     }
 
-    /// All that was here at some time in a tenure is kept.
+    /// Records that the data present at some point of `tenure` is confirmed. Ignored for an earlier tenure.
     pub fn inherited(&mut self, tenure: u64) {
         if self.tenures == tenure {
             self.inherits = false;
         }
     }
 
-    /// Sets whether this instance is certain, as of now, that no other is master in its place.
+    /// Sets whether this instance holds the lease, which guarantees that there is no other master.
     #[inline]
     pub fn set_lease(&mut self, has_lease: bool) {
         self.has_lease = has_lease;
@@ -139,13 +140,13 @@ impl BucketGuard {
 
     /// Sets the state of a range of buckets; those outside the tier are ignored.
     pub fn set_state(&mut self, buckets: BucketRange, state: BucketState) {
-        let places = self.places(buckets);
-        for slot in &mut self.slots[places] {
+        let indexes = self.places(buckets);
+        for slot in &mut self.slots[indexes] {
             slot.state = state;
         }
         for missing in self.missing.iter().filter(|missing| missing.overlaps(buckets)) {
-            let places = self.places(*missing);
-            self.slots[places].iter_mut().for_each(|slot| slot.state = BucketState::Missing);
+            let indexes = self.places(*missing);
+            self.slots[indexes].iter_mut().for_each(|slot| slot.state = BucketState::Missing);
         }
     }
 
@@ -168,7 +169,8 @@ impl BucketGuard {
         self.slot(bucket).map_or(BucketState::Foreign, |slot| slot.state)
     }
 
-    /// Checks a read of one bucket. Reads are for the master, unless the reader accepts a replica's delay.
+    /// Checks a read of one bucket. Only the master serves reads, unless the caller accepts stale data with
+    /// `any_replica`.
     ///
     /// Errors: `NoMaster`, `WrongBucket`.
     #[inline]
@@ -188,7 +190,7 @@ impl BucketGuard {
         Ok(())
     }
 
-    /// Whether the rows of a bucket here are those that readers see.
+    /// Whether this instance's rows of the bucket are visible to readers.
     #[inline]
     pub fn is_readable(&self, bucket: BucketId) -> bool {
         matches!(self.state(bucket), BucketState::Active | BucketState::ReadOnly)
@@ -219,7 +221,7 @@ impl BucketGuard {
         }
     }
 
-    /// The write to this bucket is committed or undone.
+    /// Ends a write to this bucket that was committed or rolled back.
     #[inline]
     pub fn end_write(&mut self, bucket: BucketId) {
         if let Some(slot) = self.slot_mut(bucket) {
@@ -228,15 +230,15 @@ impl BucketGuard {
         }
     }
 
-    /// The write is in this instance's log, and it is not known whether the others have it.
+    /// Ends a write that is in the local WAL but may not have reached the other members.
     pub fn end_in_doubt(&mut self, bucket: BucketId) {
         self.end_write(bucket);
         let doubts = self.doubts.entry(bucket).or_default();
         *doubts = doubts.saturating_add(1);
     }
 
-    /// Whether rows of a bucket can be here that may be lost yet, so that what is read there has to wait: the number of
-    /// doubts about it then. The given number of writes, which are the reader's own, does not count.
+    /// If the bucket may have unconfirmed writes, so that a read must wait, returns its count of in-doubt writes. The
+    /// reader's own writes in flight, `own_writes`, are ignored.
     #[inline]
     pub fn unsettled(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
         let (slot, doubts) = (self.slot(bucket)?, self.doubts.get(&bucket).copied().unwrap_or(0));
@@ -246,13 +248,14 @@ impl BucketGuard {
         (self.inherits || doubts > 0 || slot.writes_in_flight as usize > own_writes()).then_some(doubts)
     }
 
-    /// The buckets among these that have rows which may be lost yet, with the number of doubts about each.
+    /// Returns the buckets in these ranges that have unconfirmed writes, each with its count of in-doubt writes.
     pub fn unsettled_among(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
         let buckets = ranges.iter().flat_map(|range| range.first..=range.last);
         buckets.filter_map(|bucket| Some((bucket, self.unsettled(bucket, || 0)?))).collect()
     }
 
-    /// All that was here when these were unsettled is kept. Doubts that came since remain.
+    /// Marks buckets as confirmed, given their counts from `unconfirmed`. A bucket with newer in-doubt writes stays
+    /// unconfirmed.
     pub fn settle(&mut self, buckets: &[(BucketId, u32)]) {
         for (bucket, doubts) in buckets {
             if self.doubts.get(bucket) == Some(doubts) {
@@ -261,7 +264,7 @@ impl BucketGuard {
         }
     }
 
-    /// The requests of each cell since this was last asked.
+    /// Returns and resets the request counters of each grid cell.
     pub fn take_traffic(&mut self) -> Vec<Traffic> {
         std::mem::replace(&mut self.traffic, vec![Traffic::default(); self.grid.cell_count()])
     }
@@ -276,18 +279,18 @@ impl BucketGuard {
         self.slots.get_mut(bucket.wrapping_sub(self.first) as usize)
     }
 
-    /// The positions of the slots of those of these buckets that are the tier's.
+    /// Returns the slot indexes of these buckets, clamped to the tier.
     fn places(&self, buckets: BucketRange) -> std::ops::Range<usize> {
         let end = (buckets.last.saturating_add(1).saturating_sub(self.first) as usize).min(self.slots.len());
         (buckets.first.saturating_sub(self.first) as usize).min(end)..end
     }
 
-    /// How many writes to these buckets have begun and not ended. A move waits for 0 after it has made them read-only.
+    /// Counts the writes in flight to these buckets. A move makes them read-only and then waits for 0.
     pub fn writes_in_flight(&self, buckets: BucketRange) -> u64 {
         self.slots[self.places(buckets)].iter().map(|slot| u64::from(slot.writes_in_flight)).sum()
     }
 
-    /// Checks that all buckets of a scan are readable and lists the scan until `end_scan`.
+    /// Checks that all buckets of a scan are readable and registers the scan until `end_scan`.
     ///
     /// Errors: `NoMaster`, `WrongBucket` with the first bucket that is not.
     pub fn begin_scan(&mut self, ranges: &[BucketRange], any_replica: bool) -> Result<ScanId> {
@@ -311,7 +314,7 @@ impl BucketGuard {
         self.scans.iter().map(|(id, _)| *id)
     }
 
-    /// Whether a running scan reads one of these buckets. Their rows must stay until it does not.
+    /// Whether a running scan reads one of these buckets, so that their rows must not be deleted yet.
     pub fn is_scanned(&self, buckets: BucketRange) -> bool {
         self.scans.iter().any(|(_, ranges)| ranges.iter().any(|range| range.overlaps(buckets)))
     }
@@ -331,7 +334,7 @@ impl BucketGuard {
         ranges
     }
 
-    /// Whether these ranges, apart from one another, are all the buckets that can be read here.
+    /// Whether these disjoint ranges cover exactly the buckets that are readable here.
     pub fn are_all_readable(&self, buckets: &[BucketRange]) -> bool {
         let readable = self.readable();
         let count = |ranges: &[BucketRange]| ranges.iter().map(|range| u64::from(range.count())).sum::<u64>();
@@ -347,7 +350,8 @@ impl BucketGuard {
 
     fn not_master(&self) -> Error {
         if self.is_master {
-            let message = format!("master {} does not serve: it does not hear from the Raft leader", self.instance);
+            let message =
+                format!("master {} is not serving requests: it has lost contact with the Raft leader", self.instance);
             return Error::new(Code::NoMaster, message)
                 .with_hint("check that most voters run and reach one another: picodata.status()");
         }
@@ -373,7 +377,7 @@ impl BucketGuard {
     }
 
     fn locked(&self, bucket: BucketId) -> Error {
-        Error::new(Code::BucketLocked, format!("bucket {bucket} on instance {} is changing hands", self.instance))
+        Error::new(Code::BucketLocked, format!("bucket {bucket} on instance {} is being moved", self.instance))
     }
 }
 
@@ -385,7 +389,7 @@ mod tests {
         BucketRange { first, last }
     }
 
-    /// A guard of a master that has been one for a while.
+    /// Returns the guard of a master whose inherited data is confirmed.
     fn guard() -> BucketGuard {
         let mut guard = BucketGuard::new("i1");
         let tenure = guard.set_version(7, BucketRange::new(1, 10), true).unwrap();
@@ -431,18 +435,18 @@ mod tests {
         guard.set_lease(false);
         assert_eq!(code(guard.check_read(1, false)), Code::NoMaster);
         assert_eq!(code(guard.begin_write(1)), Code::NoMaster);
-        assert_eq!(guard.check_read(1, true), Ok(()), "as a replica it does");
+        assert_eq!(guard.check_read(1, true), Ok(()), "stale reads are still served");
         guard.set_lease(true);
         assert_eq!(guard.begin_write(1), Ok(()));
     }
 
     #[test]
-    fn what_is_not_known_to_be_kept_is_unsettled() {
+    fn in_flight_and_in_doubt_writes_make_a_bucket_unconfirmed() {
         let mut guard = guard();
         let all = [range(1, 5)];
         guard.begin_write(3).unwrap();
         assert_eq!(guard.unsettled_among(&all), [(3, 0)]);
-        assert_eq!(guard.unsettled(3, || 1), None, "who wrote it knows");
+        assert_eq!(guard.unsettled(3, || 1), None, "a reader's own write does not count");
         guard.end_write(3);
         assert_eq!(guard.unsettled_among(&all), []);
         guard.begin_write(3).unwrap();
@@ -452,13 +456,13 @@ mod tests {
         guard.begin_write(3).unwrap();
         guard.end_in_doubt(3);
         guard.settle(&seen);
-        assert_eq!(guard.unsettled_among(&all), [(3, 2)], "the second doubt is younger than what was settled");
+        assert_eq!(guard.unsettled_among(&all), [(3, 2)], "the second in-doubt write came after the confirmation");
         guard.settle(&[(3, 2)]);
         assert_eq!(guard.unsettled(3, || 0), None);
     }
 
     #[test]
-    fn what_a_new_master_has_from_the_one_before_is_unsettled() {
+    fn data_inherited_by_a_new_master_is_unconfirmed() {
         let mut guard = guard();
         let all = [range(4, 5)];
         assert_eq!(guard.set_version(8, BucketRange::new(1, 10), true), None, "it was the master already");
@@ -466,7 +470,7 @@ mod tests {
         guard.set_version(9, BucketRange::new(1, 10), false);
         let tenure = guard.set_version(10, BucketRange::new(1, 10), true).unwrap();
         guard.settle(&[(4, 0)]);
-        assert_eq!(guard.unsettled_among(&all), [(4, 0), (5, 0)], "others may read more than was settled");
+        assert_eq!(guard.unsettled_among(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
         guard.inherited(tenure - 1);
         assert_eq!(guard.unsettled(4, || 1), Some(0), "that was another tenure");
         guard.inherited(tenure);
@@ -474,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_serves_only_who_accepts_its_delay() {
+    fn a_replica_serves_only_stale_reads() {
         let mut guard = guard();
         guard.set_version(8, BucketRange::new(1, 10), false);
         assert_eq!(code(guard.check_read(1, false)), Code::NoMaster);
@@ -483,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_a_bucket_that_left_stay_while_a_scan_reads_them() {
+    fn rows_of_a_moved_bucket_stay_while_a_scan_reads_them() {
         let mut guard = guard();
         let scan = guard.begin_scan(&[range(1, 2), range(4, 5)], false).unwrap();
         guard.set_state(range(4, 4), BucketState::Foreign);

@@ -1,23 +1,23 @@
-//! MessagePack as JSON text, and back.
+//! Converts MessagePack to JSON text and back.
 
 use model::msgpack::{self, DEPTH_MAX, Reader};
 use model::{Code, ColumnType, Decimal, Error, Result, Value, json};
 use std::collections::BTreeMap;
 
-/// Significant digits that tell all doubles apart.
+/// The number of significant digits that distinguishes all doubles.
 const DOUBLE_DIGITS_MAX: usize = 17;
 
-/// Consumes one object.
+/// Consumes one MessagePack object and returns it as JSON text.
 ///
-/// Errors: `WrongType` for what JSON has no form for, `LimitExceeded` for structures nested too deep, `Argument` for broken
-/// MessagePack.
+/// Errors: `WrongType` for a value that JSON cannot represent, `LimitExceeded` for too deep nesting, `Argument` for
+/// broken MessagePack.
 pub fn text_of(reader: &mut Reader<'_>) -> Result<String> {
     let mut out = String::new();
     write(reader, 0, |reader, out| write_scalar(&reader.value()?, out), &mut out)?;
     Ok(out)
 }
 
-/// The same for people to read: values that JSON has no form for become strings.
+/// Like `text_of`, but for display: values that JSON cannot represent become strings.
 pub fn shown(bytes: &[u8]) -> Result<String> {
     let leaf = |reader: &mut Reader<'_>, out: &mut String| {
         match reader.peek()? {
@@ -34,10 +34,10 @@ pub fn shown(bytes: &[u8]) -> Result<String> {
     Ok(out)
 }
 
-/// Appends the MessagePack of a JSON text. A number that no double tells exactly becomes a decimal. On a worker thread: it
-/// recurses.
+/// Appends a JSON text as MessagePack. A number that a double cannot represent exactly becomes a decimal. It is
+/// recursive, so call it on a worker thread.
 ///
-/// Errors: `WrongType`; `ValueOutOfRange` for a number that is neither.
+/// Errors: `WrongType`; `ValueOutOfRange` for a number that fits neither a double nor a decimal.
 pub fn pack(text: &str, out: &mut Vec<u8>) -> Result<()> {
     if !json::is_json(text) {
         return Err(model::text::unreadable(text, ColumnType::Json));
@@ -84,7 +84,7 @@ fn number(text: &str) -> Result<Value> {
     })
 }
 
-/// Writes a value that is no map and no array.
+/// Writes a scalar value.
 type Leaf = fn(&mut Reader<'_>, &mut String) -> Result<()>;
 
 fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) -> Result<()> {
@@ -119,7 +119,7 @@ fn write(reader: &mut Reader<'_>, depth: usize, leaf: Leaf, out: &mut String) ->
     Ok(())
 }
 
-/// The name of a member; Lua's tables may have numbers there.
+/// Writes the key of an object member. Lua tables may have integer keys.
 fn write_name(reader: &mut Reader<'_>, out: &mut String) -> Result<()> {
     match reader.value()? {
         Value::Text(name) => push_string(&name, out),
@@ -139,7 +139,7 @@ fn write_scalar(value: &Value, out: &mut String) -> Result<()> {
         Value::Uuid(_) => push_string(&value.to_string(), out),
         Value::Double(number) if number.is_finite() => out.push_str(&serde_json::Value::from(*number).to_string()),
         Value::Boolean(_) | Value::Integer(_) | Value::Decimal(_) => out.push_str(&value.to_string()),
-        other => return Err(Error::new(Code::WrongType, format!("JSON has no form for {} {other}", other.kind()))),
+        other => return Err(Error::new(Code::WrongType, format!("JSON cannot represent {} {other}", other.kind()))),
     }
     Ok(())
 }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_come_back_with_all_digits_of_their_numbers() {
+    fn json_round_trips_without_losing_digits() {
         let numbers = "[-7,18446744073709551615,0.1,1234567890123456.78,-123456789012345678901234567890,1e+300]";
         for json in [numbers, r#"{"":{},"a\"":[[],null,true,"1","null"]}"#] {
             assert_eq!(shown(&packed(&format!(" {json}\n")).unwrap()).unwrap(), json);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn structures_become_text() {
+    fn maps_and_arrays_convert_to_json() {
         let object = b"\x84\xa1a\x01\xa2\"b\x92\xc0\xc3\x07\x90\xa1c\xcb\x3f\xe0\x00\x00\x00\x00\x00\x00";
         assert_eq!(text(object).unwrap(), r#"{"a":1,"\"b":[null,true],"7":[],"c":0.5}"#);
         assert_eq!(text(b"\x91\xcb\x7f\xf0\x00\x00\x00\x00\x00\x00"), Err(Code::WrongType));

@@ -1,5 +1,4 @@
-//! A table as the data path uses it: what `model::Table` says, worked out once for each version of the definition so
-//! that no request pays for it again.
+//! A `model::Table` compiled for the data path. It is computed once per version of the definition, not per request.
 
 use crate::cell::Cell;
 use crate::compare::field_of;
@@ -14,7 +13,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Layout {
     pub table: Arc<Table>,
-    /// How each column's values are checked and kept, in the order of the columns.
+    /// The codec of each column, in column order.
     pub cells: Vec<Cell>,
     /// The columns of the sharding key as positions within the primary key; empty for a global table.
     pub sharding_in_key: Vec<usize>,
@@ -22,19 +21,20 @@ pub struct Layout {
     pub sharding: Vec<usize>,
     /// MessagePack of `[{name=, type=}, ...]` for all columns, as every result carries it.
     pub metadata: Vec<u8>,
-    /// Whether stored and shown rows have the same bytes: no column holds a date or a time, is hidden, or came later.
+    /// Whether clients get the stored bytes unchanged: no column needs conversion, is hidden, or was added later.
     pub is_shown_as_stored: bool,
     /// Positions of the columns that users see.
     pub visible: Vec<usize>,
-    /// During a relocation: tells the tuples that no scan may show.
+    /// Set during a relocation: a predicate for the tuples that scans must skip.
     pub hides: Option<fn(&Layout, &[u8]) -> bool>,
-    /// The highest bucket of its tiers; 0 when it has always been in the first.
+    /// The highest bucket of the table's tiers; 0 when the table has always been in the first tier.
     pub(crate) bucket_last: u32,
-    /// The interim definition that this one has followed: whole rows that were on their way are completed by it.
+    /// The interim definition that preceded this one. It completes whole-row writes that were in flight during the
+    /// change.
     interim: Option<Arc<Layout>>,
-    /// Whether rows are checked for more than box checks.
+    /// Whether rows have constraints that box does not check.
     is_strict: bool,
-    /// For columns that came later the stored value in rows from before; empty for the others.
+    /// For each column added later, the stored value that older rows get; empty for other columns.
     fills: Vec<Vec<u8>>,
     positions: HashMap<Box<str>, usize>,
 }
@@ -42,8 +42,8 @@ pub struct Layout {
 impl Layout {
     pub fn new(table: Arc<Table>) -> Self {
         let sharding = table.sharding_key().unwrap_or(&[]).to_vec();
-        let place = |column: &usize| table.primary_key.iter().position(|p| p == column);
-        let sharding_in_key = sharding.iter().filter_map(place).collect();
+        let key_position = |column: &usize| table.primary_key.iter().position(|p| p == column);
+        let sharding_in_key = sharding.iter().filter_map(key_position).collect();
         let cells: Vec<Cell> = table.columns.iter().map(|column| Cell::new(column.ty)).collect();
         let visible: Vec<usize> = table.visible().collect();
         let fill = |column: &model::Column| {
@@ -75,16 +75,16 @@ impl Layout {
         }
     }
 
-    /// The layout of a definition that follows another one of the same table.
+    /// Builds the layout of the definition that succeeds `before`.
     pub fn after(before: &Arc<Layout>, table: Arc<Table>) -> Self {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
         let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
     }
 
-    /// The layout that a request made for this version of the definition is run by.
+    /// Returns the layout with which to run a request that was built for this version of the definition.
     ///
-    /// Errors: `SchemaChanged` when it has to be made anew, because columns have been converted since.
+    /// Errors: `SchemaChanged` when columns have been converted since, so that the request must be rebuilt.
     pub fn for_request(&self, version: u64, writes_whole_rows: impl FnOnce() -> bool) -> Result<&Layout> {
         self.table.check_request(version).map(|()| self).or_else(|error| {
             let interim = self.interim.as_deref().filter(|interim| interim.table.check_request(version).is_ok());
@@ -103,19 +103,19 @@ impl Layout {
         !self.table.is_global()
     }
 
-    /// Whether reads wait until what they saw can not be lost.
+    /// Whether reads wait until the data that they saw is confirmed by all in-sync members.
     pub fn is_replicated(&self) -> bool {
         self.is_sharded() && self.table.durability == Durability::Replicated
     }
 
-    /// How many columns are stored.
+    /// The number of stored columns.
     pub fn width(&self) -> usize {
         self.cells.len()
     }
 
-    /// The stored bytes of the bucket, if the table has buckets, and of the primary key: a key of the primary index.
+    /// Returns a tuple's key in the primary index: the stored bucket, if the table is sharded, and the primary key.
     ///
-    /// Errors: `Internal` when the tuple is none of this table.
+    /// Errors: `Internal` when the tuple does not belong to this table.
     pub fn primary_key_of(&self, tuple: &[u8]) -> Result<Vec<u8>> {
         let offset = self.table.stored_offset();
         let mut key = Vec::with_capacity(32);
@@ -127,10 +127,10 @@ impl Layout {
         Ok(key)
     }
 
-    /// A tuple with the bucket and the primary key of another in their positions, and NULL in all positions before
-    /// them.
+    /// Returns a copy of a tuple that keeps only the bucket and the primary key, at their positions. Other fields are
+    /// NULL, and trailing ones are dropped.
     ///
-    /// Errors: `Internal` when the tuple is none of this table.
+    /// Errors: `Internal` when the tuple does not belong to this table.
     pub fn key_tuple_of(&self, tuple: &[u8]) -> Result<Vec<u8>> {
         let offset = self.table.stored_offset();
         let is_key = |field: usize| field < offset || self.table.primary_key.contains(&(field - offset));
@@ -147,13 +147,13 @@ impl Layout {
         Ok(short)
     }
 
-    /// The stored value of a column, also where the tuple is older than the column.
+    /// Returns the stored value of a column, or its fill value if the tuple is older than the column.
     pub fn column<'t>(&'t self, tuple: &'t [u8], position: usize) -> Option<&'t [u8]> {
         let fill = || self.fills.get(position).map(Vec::as_slice).filter(|fill| !fill.is_empty());
         field_of(tuple, position + self.table.stored_offset()).or_else(fill)
     }
 
-    /// The columns of a stored tuple.
+    /// Decodes the columns of a stored tuple.
     ///
     /// Errors: `Corrupted` when the tuple is not one of this table.
     pub fn values_of_stored(&self, tuple: &[u8]) -> Result<Vec<Value>> {
@@ -161,7 +161,7 @@ impl Layout {
         (0..self.width()).map(|position| row.column(position)).collect()
     }
 
-    /// The tuple with the columns that came later than it; None when it has them.
+    /// Returns the tuple extended with the columns added after it was written; None when it has all columns.
     ///
     /// Errors: `Argument` when it is too short to be one of this table.
     pub fn padded(&self, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -187,7 +187,7 @@ impl Layout {
         !self.table.rewrites.derived.is_empty()
     }
 
-    /// A tuple as it is to be stored: with the columns that came later than it, derived ones computed, and verified.
+    /// Prepares a tuple for storing: pads it with added columns, verifies it and computes its derived columns.
     ///
     /// Errors: those of `padded` and `verify`.
     pub fn completed<'t>(&self, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
@@ -216,19 +216,19 @@ impl Layout {
         indexes.chain([&self.table.primary_key]).any(|columns| columns.contains(&column))
     }
 
-    /// Whether `verify` has something to look at.
+    /// Whether `verify` has any constraints to check.
     pub fn is_strict(&self) -> bool {
         self.is_strict
     }
 
-    /// Checks a tuple for what box does not check: NOT NULL of columns that were altered, and the CHECK constraints.
+    /// Checks the constraints that box does not: NOT NULL of altered columns, and CHECK.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
     pub fn verify(&self, tuple: &[u8]) -> Result<()> {
         if self.is_strict { self.table.check_row(&StoredRow { layout: self, tuple }) } else { Ok(()) }
     }
 
-    /// The position of a column, or the error that names the nearest one.
+    /// Returns the position of a column, or an error that suggests the nearest name.
     pub fn require_column(&self, name: &str) -> Result<usize> {
         match self.positions.get(name) {
             Some(position) => Ok(*position),

@@ -1,9 +1,8 @@
-//! Rows and keys between users and box, without either: arguments in, Tarantool's tuples, operations and answers out.
+//! The data path without I/O: turns users' arguments into Tarantool tuples and operations, and tuples into results.
 //!
-//! This crate knows how a row of MessagePack is checked against a table and laid out as a tuple, how update operations
-//! and conditions translate, how operations travel from a router to the master that owns a bucket, which buckets an
-//! instance serves at a time, and how a batch of operations runs as one transaction. The crate `module` lends it box,
-//! fibers and connections; the tests here lend it memory.
+//! This crate checks MessagePack rows against a table, translates update operations and conditions, encodes operations
+//! for the master that owns a bucket, tracks which buckets an instance serves, and runs a batch of operations as one
+//! transaction. The crate `module` supplies box, fibers and connections; the tests supply an in-memory store.
 
 pub mod answer;
 pub mod batch;

@@ -1,13 +1,19 @@
-//! A snapshot of an instance's tables, for scans that take several slices.
+//! A read view: a consistent snapshot of an instance's tables, for scans that take several slices.
 //!
-//! Tarantool shows each slice of a scan the rows as they are by then. A `Moment` is such a snapshot: it remembers, of
-//! each row that is changed after it began, the tuple that was there before. A `MomentScan` passes over the rows that
-//! its snapshot knows, whatever has become of them, and gives at its end those remembered tuples that it had not given
-//! before they changed. So all scans of a snapshot see the tables as they were when it began, without holding up
-//! writers.
+//! Tarantool shows each slice of a scan the current rows. A `ReadView` records the old version of every row that
+//! changes after the view began. A `ReadViewScan` skips those rows in the index, and at its end returns the old
+//! versions that it had not returned before they changed. So all scans of a read view see the same state, without
+//! blocking writers.
 //!
-//! A row is known by the bytes of its primary key. Where two keys are equal but written differently, such as decimals
-//! 1.0 and 1.00, both are remembered.
+//! For example, with rows 1 to 4:
+//!
+//! 1. The scan returns rows 1 and 2 in its first slice.
+//! 2. A writer updates rows 1 and 3. The view records both old versions, and the scan notes that it has returned row 1.
+//! 3. The scan skips row 3 in the index and returns row 4.
+//! 4. At the end of the index, the scan returns the old version of row 3.
+//!
+//! A row is identified by the bytes of its primary key. Keys that are equal but encoded differently, such as decimals
+//! 1.0 and 1.00, are recorded separately.
 
 use crate::chunks::{Chunks, Content, Found, Kept, Place};
 use crate::compare::TupleOrder;
@@ -20,29 +26,29 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-/// Bytes of tuples and keys that a snapshot remembers.
+/// Maximum size of the tuples and keys that a read view records.
 pub const BYTES_MAX: usize = 64 << 20;
-/// What an entry costs beside its bytes, about.
+/// The approximate overhead of one entry, in bytes.
 const ENTRY_BYTES: usize = 96;
 
 type Key = Rc<[u8]>;
 
-/// A snapshot: what the tables were when it began.
+/// A snapshot of the tables, kept as the old versions of the rows that have changed since it began.
 #[derive(Debug, Default)]
 pub struct Moment {
     tables: HashMap<TableId, Remembered>,
     bytes: usize,
-    /// The time at which the snapshot began: changes of rows are counted.
+    /// The logical time at which the read view began, on a clock that counts row changes.
     began: u64,
-    /// Why the snapshot can not be seen any more.
+    /// The reason why the read view is no longer valid.
     lost: Option<Error>,
 }
 
-/// The rows of one table that have changed since the snapshot began.
+/// The rows of one table that have changed since the read view began.
 #[derive(Debug)]
 struct Remembered {
     layout: Arc<Layout>,
-    /// Tuples of the snapshot, by key; None when there was none.
+    /// Old versions by key; None for a row that did not exist.
     rows: HashMap<Key, Option<Rc<[u8]>>>,
     scans: Vec<Weak<RefCell<Progress>>>,
 }
@@ -51,15 +57,15 @@ struct Remembered {
 #[derive(Debug)]
 struct Progress {
     order: TupleOrder,
-    /// The last tuple that the scan gave; empty before the first.
+    /// The last tuple that the scan returned; empty before the first.
     last: Vec<u8>,
     has_walked: bool,
-    /// Rows that the scan gave before they changed.
+    /// Rows that the scan returned before they changed.
     given: HashSet<Key>,
 }
 
 impl Progress {
-    /// Whether the walk has passed the place of a tuple.
+    /// Whether the scan has passed the position of a tuple in the index.
     fn has_passed(&self, tuple: &[u8]) -> bool {
         self.has_walked || (!self.last.is_empty() && self.order.compare(tuple, &self.last).is_le())
     }
@@ -71,23 +77,23 @@ impl Progress {
 }
 
 impl Moment {
-    /// A snapshot that begins at this time.
+    /// Creates a read view that begins at this logical time.
     pub fn at(began: u64) -> Self {
         Self { began, ..Self::default() }
     }
 
-    /// Remembers changes of this table from now on.
+    /// Starts recording the changes of this table.
     pub fn watch(&mut self, layout: Arc<Layout>) {
         let id = layout.table.id;
         self.tables.entry(id).or_insert_with(|| Remembered { layout, rows: HashMap::default(), scans: Vec::new() });
     }
 
-    /// Whether rows of the table have changed since the snapshot began.
+    /// Whether rows of the table have changed since the read view began.
     pub fn has_changes(&self, table: TableId) -> bool {
         self.lost.is_some() || self.tables.get(&table).is_some_and(|remembered| !remembered.rows.is_empty())
     }
 
-    /// A row is about to be changed: told of every change of a watched table, before or right after it happens.
+    /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
     pub fn change(&mut self, table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) {
         let Some(remembered) = self.tables.get_mut(&table).filter(|_| self.lost.is_none()) else { return };
         let mut remember = || -> Result<usize> {
@@ -110,7 +116,7 @@ impl Moment {
         }
     }
 
-    /// The snapshot can not be seen any more: its scans return `cause` from now on.
+    /// Invalidates the read view: its scans return `cause` from now on.
     pub fn lose(&mut self, cause: Error) {
         self.lost.get_or_insert(cause);
         self.bytes = 0;
@@ -132,16 +138,16 @@ impl Moment {
 }
 
 impl Remembered {
-    /// Remembers a row at its first change; returns how many bytes that took. `was_there`: the tuple is that of the
-    /// snapshot, otherwise there was none.
-    fn remember(&mut self, tuple: &[u8], was_there: bool) -> Result<usize> {
+    /// Records a row at its first change and returns the bytes used. `existed`: the tuple is the row's old version;
+    /// otherwise the row is new.
+    fn remember(&mut self, tuple: &[u8], existed: bool) -> Result<usize> {
         let key = self.layout.primary_key_of(tuple)?;
         if self.rows.contains_key(key.as_slice()) {
             return Ok(0);
         }
         let key: Key = key.into();
         let mut bytes = ENTRY_BYTES + key.len();
-        if was_there {
+        if existed {
             bytes += tuple.len();
             self.scans.retain(|scan| scan.strong_count() > 0);
             for scan in self.scans.iter().filter_map(Weak::upgrade) {
@@ -151,21 +157,21 @@ impl Remembered {
                 }
             }
         }
-        self.rows.insert(key, was_there.then(|| tuple.into()));
+        self.rows.insert(key, existed.then(|| tuple.into()));
         Ok(bytes)
     }
 }
 
-/// How a scan goes by chunks.
+/// The state of a scan that uses the chunk cache.
 #[derive(Debug)]
 pub struct Course<'a, C> {
     pub chunks: &'a mut Chunks<C>,
-    /// The scan's position; None once it can not go by chunks any more.
+    /// The scan's position; None once it can no longer use the cache.
     pub place: &'a mut Option<Place>,
     pub columns: &'a [usize],
     /// The time of the last change of any row.
     pub now: u64,
-    /// Whether what the scan reads may be kept: all that was written so far will stay.
+    /// Whether the rows that the scan reads may be cached: all writes so far are confirmed.
     pub keeps: bool,
 }
 
@@ -193,16 +199,16 @@ fn last_of<'a>(bytes: &'a [u8], ends: &[u32]) -> &'a [u8] {
     &bytes[before.last().map_or(0, |end| *end as usize)..]
 }
 
-/// A scan of a snapshot.
+/// A scan of a read view.
 #[derive(Debug)]
 pub struct MomentScan {
     slicer: Slicer,
     table: TableId,
     moment: Rc<RefCell<Moment>>,
     progress: Rc<RefCell<Progress>>,
-    /// Whether walking may yield, so that rows change in the middle of a slice.
+    /// Whether the cursor may yield, so that rows can change in the middle of a slice.
     yields: bool,
-    /// The snapshot's tuples that come after the walk.
+    /// The old versions that remain to be returned after the index scan.
     remembered: Option<std::vec::IntoIter<Rc<[u8]>>>,
 }
 
@@ -222,10 +228,10 @@ impl MomentScan {
         Ok(Self { slicer: Slicer::new(request), table, moment, progress, yields, remembered: None })
     }
 
-    /// Appends the next slice to `bytes`, and where each of its tuples ends to `ends`. A slice may be empty; returns
-    /// false when there are no more.
+    /// Appends the next slice to `bytes`, and the end offset of each tuple to `ends`. A slice may be empty. Returns
+    /// false when there are no more slices.
     ///
-    /// Errors: what Tarantool says; `Conflict`, or why else the snapshot was lost.
+    /// Errors: those of Tarantool; `Conflict`, or another reason why the read view was invalidated.
     pub fn next(&mut self, walk: &mut impl Walk, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<bool> {
         if self.remembered.is_none() {
             let (ended, _) = self.walk(walk, bytes, ends)?;
@@ -239,52 +245,51 @@ impl MomentScan {
         Ok(self.give_remembered(bytes, ends))
     }
 
-    /// The scan with slices of this many rows instead of `SLICE_ROWS_MAX`.
+    /// Sets the number of rows per slice, in place of `SLICE_ROWS_MAX`.
     pub fn of_slices(mut self, rows: usize) -> Self {
         self.slicer.slice_rows = rows;
         self
     }
 
-    /// Whether the scan may go by chunks: it reads everything there is, without yielding.
+    /// Whether this is a full scan that does not yield, and so may use the chunk cache.
     pub fn is_full(&self) -> bool {
         !self.yields && self.slicer.is_full()
     }
 
-    /// As `next`, by way of chunks, of a scan that `is_full`: takes what is kept of them where it can, and leaves in them
-    /// what it reads.
+    /// Like `next`, but uses cached chunks where possible and caches the chunks that it reads. Requires `is_full`.
     pub fn next_by_chunks<C: Content>(
         &mut self,
         walk: &mut impl Walk,
-        mut course: Course<'_, C>,
+        mut cached: Course<'_, C>,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
     ) -> Result<(bool, Option<Kept<C>>)> {
         self.moment.borrow().check()?;
         let began = self.moment.borrow().began;
-        let (Some(place), false) = (*course.place, self.has_walked()) else {
+        let (Some(position), false) = (*cached.place, self.has_walked()) else {
             return Ok((self.next(walk, bytes, ends)?, None));
         };
-        let kept = match course.chunks.find(place, began) {
-            Found::Chunk { end, content: Some(content) } if content.has(course.columns) => {
+        let kept = match cached.chunks.find(position, began) {
+            Found::Chunk { end, content: Some(content) } if content.has(cached.columns) => {
                 let content = content.clone();
                 self.pass_over(end)?;
-                course.advance();
+                cached.advance();
                 Some(Kept { content, is_complete: true })
             }
             Found::Chunk { end, .. } => {
                 let end = end.to_vec();
-                self.read_chunk(walk, &mut course, &end, bytes, ends)?
+                self.read_chunk(walk, &mut cached, &end, bytes, ends)?
             }
             Found::Unread => {
-                let (_, passed) = self.walk(walk, bytes, ends)?;
-                self.make_chunk(&mut course, passed, bytes, ends)?
+                let (_, skipped) = self.walk(walk, bytes, ends)?;
+                self.make_chunk(&mut cached, skipped, bytes, ends)?
             }
             Found::AtEnd => {
                 self.pass_over(&[])?;
                 None
             }
             Found::Lost => {
-                *course.place = None;
+                *cached.place = None;
                 return Ok((self.next(walk, bytes, ends)?, None));
             }
         };
@@ -297,52 +302,53 @@ impl MomentScan {
         Ok((has_more, kept))
     }
 
-    /// Reads the rows of a chunk that is known, and keeps them when all of them are as they are now.
+    /// Reads the rows of an existing chunk. The chunk is cached only if none of its rows has changed since the read
+    /// view began.
     fn read_chunk<C: Content>(
         &mut self,
         walk: &mut impl Walk,
-        course: &mut Course<'_, C>,
+        cached: &mut Course<'_, C>,
         end: &[u8],
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
     ) -> Result<Option<Kept<C>>> {
-        let chunks = &*course.chunks;
-        let (ended, passed) = self.walk_until(walk, |tuple| chunks.is_behind(tuple, end), bytes, ends)?;
+        let chunks = &*cached.chunks;
+        let (ended, skipped) = self.walk_until(walk, |tuple| chunks.is_behind(tuple, end), bytes, ends)?;
         match ended {
             Ended::Full => {
-                course.cut();
-                return self.make_chunk(course, passed, bytes, ends);
+                cached.cut();
+                return self.make_chunk(cached, skipped, bytes, ends);
             }
             Ended::Reached => self.pass_over(end)?,
             Ended::AtEnd => {
-                course.end_here();
+                cached.end_here();
                 self.pass_over(&[])?;
             }
         }
-        let content = if passed == 0 { course.fill(ends.len()) } else { None };
-        course.advance();
+        let content = if skipped == 0 { cached.fill(ends.len()) } else { None };
+        cached.advance();
         Ok(content.map(|content| Kept { content, is_complete: false }))
     }
 
-    /// Makes a chunk, the last one, of a slice that was just read.
+    /// Appends a chunk for the slice that was just read.
     fn make_chunk<C: Content>(
         &mut self,
-        course: &mut Course<'_, C>,
-        passed: usize,
+        cached: &mut Course<'_, C>,
+        skipped: usize,
         bytes: &[u8],
         ends: &[u32],
     ) -> Result<Option<Kept<C>>> {
         let end = if self.has_walked() { &[][..] } else { last_of(bytes, ends) };
         if end.is_empty() && !self.has_walked() {
-            // A slice without rows that are wanted: what becomes of them until the next is not known.
-            *course.place = None;
+            // An empty slice gives no boundary for a chunk, so changes before the next slice could not be tracked.
+            *cached.place = None;
             return Ok(None);
         }
-        // From the chunk's end, not from where the walk has come to: rows may be put in between.
+        // Resume from the chunk's end, not from the cursor's position: rows may be inserted between the two.
         self.pass_over(end)?;
-        let content = (passed == 0 && course.keeps).then(|| C::of_rows(ends.len()));
-        course.chunks.push(end, content.clone(), course.now)?;
-        course.advance();
+        let content = (skipped == 0 && cached.keeps).then(|| C::of_rows(ends.len()));
+        cached.chunks.push(end, content.clone(), cached.now)?;
+        cached.advance();
         Ok(content.map(|content| Kept { content, is_complete: false }))
     }
 
@@ -350,7 +356,7 @@ impl MomentScan {
         self.progress.borrow().has_walked
     }
 
-    /// All rows up to a tuple were given, or need not be; empty for all there are.
+    /// Moves the scan past the tuple `end`, or to the end of the table if `end` is empty.
     fn pass_over(&mut self, end: &[u8]) -> Result<()> {
         let mut progress = self.progress.borrow_mut();
         if end.is_empty() {
@@ -381,7 +387,8 @@ impl MomentScan {
         })
     }
 
-    /// Reads a slice, and returns how it ended and how many of its tuples are not those of the snapshot.
+    /// Reads a slice. Returns how it ended, and the number of tuples skipped because they changed after the read view
+    /// began.
     fn read(
         &mut self,
         bytes: &mut Vec<u8>,
@@ -389,10 +396,10 @@ impl MomentScan {
         slice: impl FnOnce(&mut Slicer, &dyn Fn(&[u8]) -> Result<bool>, &mut Vec<u8>, &mut Vec<u32>) -> Result<Ended>,
     ) -> Result<(Ended, usize)> {
         let (moment, progress, table, yields) = (&self.moment, &self.progress, self.table, self.yields);
-        let passed = Cell::new(0);
+        let skipped = Cell::new(0);
         let is_wanted = |tuple: &[u8]| -> Result<bool> {
             if moment.borrow().is_known(table, tuple)? {
-                passed.set(passed.get() + 1);
+                skipped.set(skipped.get() + 1);
                 return Ok(false);
             }
             if yields {
@@ -406,10 +413,10 @@ impl MomentScan {
         if !ends.is_empty() {
             progress.set_last(last_of(bytes, ends));
         }
-        Ok((ended, passed.get()))
+        Ok((ended, skipped.get()))
     }
 
-    /// The tuples of the snapshot that the walk did not come across.
+    /// Returns the old versions in the scan's range that it has not returned yet.
     fn not_given(&self) -> Result<Vec<Rc<[u8]>>> {
         let (moment, progress) = (self.moment.borrow(), self.progress.borrow());
         let mut tuples = Vec::new();

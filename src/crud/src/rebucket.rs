@@ -1,4 +1,4 @@
-//! Tuples, keys and operations whose rows have changed their tier: the same bytes behind another bucket.
+//! Rewrites the bucket id in tuples, keys and operations whose rows have moved to another tier.
 
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
@@ -6,18 +6,18 @@ use crate::wire::{self, Op, Verb};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{BucketId, Error, Result, TierBuckets, Tiering, Value};
 
-/// The fields of a stored tuple or key behind its bucket, and how many there are with it.
+/// Returns a reader at the field after the bucket of a stored tuple or key, and the field count including the bucket.
 fn columns(stored: &[u8]) -> Result<(Reader<'_>, usize)> {
     let mut reader = Reader::new(stored);
     let len = reader.array_len()?;
     reader.skip().map(|()| (reader, len))
 }
 
-/// Finds each part of the sharding key among columns, by its place.
-pub(crate) fn parts<'a>(columns: Reader<'a>, places: &'a [usize]) -> impl Fn(usize) -> Result<Reader<'a>> {
+/// Returns a function that finds a part of the sharding key in `columns`, given the positions of the parts.
+pub(crate) fn parts<'a>(columns: Reader<'a>, positions: &'a [usize]) -> impl Fn(usize) -> Result<Reader<'a>> {
     move |part| {
         let mut at = columns;
-        (0..places[part]).try_for_each(|_| at.skip()).map(|()| at)
+        (0..positions[part]).try_for_each(|_| at.skip()).map(|()| at)
     }
 }
 
@@ -40,7 +40,7 @@ impl Layout {
         (0..self.sharding.len()).try_for_each(|at| hasher.push_raw(&mut part(at)?)).map(|()| hasher.finish())
     }
 
-    /// Its tier by a tiering of this table.
+    /// Returns the tier that `tiering` assigns to a sharding key.
     pub(crate) fn tier<'a, 't>(
         &self,
         tiering: &'t Tiering,
@@ -52,7 +52,7 @@ impl Layout {
         Ok(tiering.tier_of(&Value::read_stored(&mut part(tiering.part)?, self.cells[*column].ty)?))
     }
 
-    /// The bucket of a stored tuple by a tiering of this table.
+    /// Returns the bucket that `tiering` assigns to a stored tuple.
     ///
     /// Errors: `Argument` for broken bytes.
     pub fn bucket_by(&self, tiering: &Tiering, tuple: &[u8]) -> Result<BucketId> {
@@ -60,7 +60,8 @@ impl Layout {
         Ok(sharding::bucket_in(self.tier(tiering, &part)?, self.hash(&part)?))
     }
 
-    /// Whether a stored tuple lies in another tier than its row: a relocation has sent it ahead, or left it behind.
+    /// Whether a stored tuple is outside its row's current tier: a relocation has copied it early, or not deleted it
+    /// yet.
     pub fn is_out_of_tier(&self, tuple: &[u8]) -> bool {
         let is_in_tier = |tiering| -> Result<bool> {
             Ok(self.tier(tiering, parts(columns(tuple)?.0, &self.sharding))?.contains(bucket_of_stored(tuple)?))
@@ -70,25 +71,25 @@ impl Layout {
 }
 
 impl RowWriter<'_> {
-    /// Consumes the objects of a verb on one row, and appends them with the bucket that the row has now.
+    /// Consumes the payload of a single-row operation, and appends it with the row's current bucket.
     ///
     /// Errors: `Argument` for broken bytes.
     pub fn rebucket(&self, verb: Verb, mut objects: Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
-        let (places, count) = match verb {
+        let (positions, count) = match verb {
             Verb::Get | Verb::Update | Verb::Delete => (&self.layout.sharding_in_key, 1),
             Verb::Insert | Verb::InsertAbsent | Verb::InsertOrSkip | Verb::Replace => (&self.layout.sharding, 1),
             Verb::Upsert => (&self.layout.sharding, 2),
             Verb::Rows | Verb::Upserts | Verb::Changes | Verb::Transaction => {
-                return Err(Error::internal("not one row"));
+                return Err(Error::internal("expected a single-row operation"));
             }
         };
-        let bucket = self.bucket_of_parts(parts(columns(objects.rest())?.0, places))?;
+        let bucket = self.bucket_of_parts(parts(columns(objects.rest())?.0, positions))?;
         (0..count).try_for_each(|_| write_with_bucket(objects.raw()?, bucket, out))?;
         out.extend_from_slice(objects.rest());
         Ok(bucket)
     }
 
-    /// The same for a whole operation, which becomes one for this version of the table.
+    /// Like `rebucket`, for a whole operation. The result carries this version of the table.
     pub fn rebucket_operation(&self, operation: &[u8]) -> Result<(BucketId, Vec<u8>)> {
         let (op, mut out) = (Op::read(&mut Reader::new(operation))?, Vec::with_capacity(operation.len() + 16));
         let objects = Reader::new(operation).array_len()?.saturating_sub(4);
@@ -96,7 +97,7 @@ impl RowWriter<'_> {
         Ok((self.rebucket(op.verb, op.payload, &mut out)?, out))
     }
 
-    /// The same for an element of `Verb::Changes`.
+    /// Like `rebucket`, for an element of `Verb::Changes`.
     pub fn rebucket_change(&self, change: &[u8]) -> Result<(BucketId, Vec<u8>)> {
         let mut reader = Reader::new(change);
         reader.array_len()?;

@@ -1,12 +1,12 @@
-//! What a statement that writes to several replicasets did on each of them, in words for its error.
+//! Collects the outcome of a write statement on each replicaset, and describes a partial failure in one error.
 
 use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 
-/// How the errors begin of statements of which a part was done, or may have been.
+/// The prefix of the error message of a statement that was, or may have been, partly applied.
 pub const IN_PART: &str = "the statement was done in part";
 
-/// What became of the parts of a statement, each on its replicaset.
+/// The outcomes of a statement's parts, by replicaset.
 #[derive(Default)]
 pub struct Report {
     done: BTreeMap<ReplicasetName, u64>,
@@ -16,17 +16,17 @@ pub struct Report {
 }
 
 impl Report {
-    /// A part that was done.
+    /// Records a part that succeeded.
     pub fn done(&mut self, replicaset: &ReplicasetName, changed: u64) {
         *self.done.entry(replicaset.clone()).or_default() += changed;
     }
 
-    /// A part that was refused, or was not answered.
+    /// Records a part that was refused or got no response.
     pub fn failed(&mut self, replicaset: &ReplicasetName, error: Error) {
         self.failures.push((replicaset.clone(), error));
     }
 
-    /// The given number of changes were not made because another part had failed.
+    /// Records the number of changes that were skipped because another part had failed.
     pub fn not_tried(&mut self, count: usize) {
         self.not_tried = count;
     }
@@ -36,8 +36,8 @@ impl Report {
         !self.failures.is_empty()
     }
 
-    /// How many rows changed, or the error: the first part's that failed, with what was done where. `late` is why the
-    /// rest was given up. An error with a part of the statement done must not look as if running it again were harmless.
+    /// Returns the number of changed rows, or the first error together with the outcome on each replicaset. `late` is
+    /// the reason why the remaining parts were abandoned. The error of a partly applied statement is never retryable.
     pub fn into_result(self, late: Option<Error>) -> Result<u64> {
         let changed = self.done.values().sum();
         let first = self.failures.first().map(|(_, error)| error.clone()).or(late);
@@ -45,7 +45,7 @@ impl Report {
         let is_alone = self.done.is_empty() && self.failures.len() < 2;
         let is_known = self.failures.iter().all(|(_, error)| error.code != Code::Unknown);
         if is_alone || error.code == Code::Conflict && changed == 0 && is_known {
-            // A conflict is the statement's to solve; where it happened says nothing to it.
+            // The statement retries a conflict itself, so the replicaset's name is of no use.
             if let ([(replicaset, _)], true) = (&self.failures[..], error.code != Code::Conflict) {
                 error.message = format!("{} (replicaset {replicaset})", error.message);
             }
@@ -80,19 +80,19 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_was_done_is_named() {
+    fn partial_failure_lists_the_outcome_on_each_replicaset() {
         assert_eq!(report(&[("r1", 2), ("r2", 3)], &[]).into_result(None), Ok(5));
         let error = report(&[("r1", 2)], &[("r2", Code::DuplicateKey)]).into_result(None).unwrap_err();
         assert_eq!(error.code, Code::DuplicateKey);
         assert!(error.message.contains("r1: 2 rows changed; r2: nothing changed, it failed"), "{error}");
         let error = report(&[("r1", 2)], &[("r2", Code::NoMaster)]).into_result(None).unwrap_err();
-        assert_eq!(error.code, Code::Unknown, "it can not be sent again as it is");
+        assert_eq!(error.code, Code::Unknown, "the statement must not be retried");
         let error = report(&[], &[("r2", Code::Unknown)]).into_result(None).unwrap_err();
         assert_eq!(error.message, "it failed (replicaset r2)");
     }
 
     #[test]
-    fn a_conflict_with_nothing_done_stays_one() {
+    fn conflict_stays_retryable_only_if_nothing_changed() {
         let error = report(&[("r1", 0)], &[("r2", Code::Conflict)]).into_result(None).unwrap_err();
         assert_eq!(error.code, Code::Conflict);
         let error = report(&[("r1", 1)], &[("r2", Code::Conflict)]).into_result(None).unwrap_err();

@@ -1,16 +1,16 @@
-//! The arguments of `picodata.crud.*`: positions first, then a map of options.
+//! Parses the arguments of `picodata.crud.*`: positional arguments first, then a map of options.
 
 use crate::layout::{Layout, encode_metadata};
 use model::error::nearest;
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
 
-/// How long a request may take when it does not say.
+/// The default request timeout.
 pub const TIMEOUT_DEFAULT_MS: u64 = 10_000;
-/// The longest time that a request may ask for: a day.
+/// The maximum request timeout: one day.
 pub const TIMEOUT_MAX_MS: u64 = 86_400_000;
 
-/// The arguments of one call, taken one after the other. The arguments at the end may be missing or nil.
+/// Reads the arguments of one call in order. Trailing arguments may be missing or nil.
 #[derive(Debug)]
 pub struct Args<'a> {
     function: &'static str,
@@ -20,7 +20,7 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// Errors: `Argument` when the bytes are no array.
+    /// Errors: `Argument` when the bytes are not an array.
     pub fn new(function: &'static str, bytes: &'a [u8]) -> Result<Args<'a>> {
         let mut reader = Reader::new(bytes);
         let left = reader.array_len().map_err(|_| {
@@ -68,7 +68,7 @@ impl<'a> Args<'a> {
 
     /// The options, the last argument.
     ///
-    /// Errors: `Argument` for unknown options with the nearest name, and for arguments behind them.
+    /// Errors: `Argument` for an unknown option (with the nearest name as a hint), and for arguments after the options.
     pub fn options(mut self) -> Result<Options<'a>> {
         let options = match self.optional()? {
             Some(bytes) => Options::read(bytes)?,
@@ -88,14 +88,14 @@ impl<'a> Args<'a> {
     }
 }
 
-/// What a request may say about itself. Each function looks at those that mean something to it.
+/// The options of a request. Each function uses those that apply to it.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Options<'a> {
     pub timeout_ms: Option<u64>,
     /// An array of column names.
     fields: Option<&'a [u8]>,
     pub noreturn: bool,
-    /// Rows to return at most; negative for those before `after`.
+    /// Maximum number of rows to return; negative selects the rows before `after`.
     pub first: Option<i64>,
     pub after: Option<&'a [u8]>,
     pub stop_on_error: bool,
@@ -104,7 +104,7 @@ pub struct Options<'a> {
     pub return_errors: bool,
 }
 
-/// Options that tarantool/crud has and that mean nothing here: taken and ignored.
+/// Options of tarantool/crud that have no meaning here. They are accepted and ignored.
 const IGNORED: &[&str] = &[
     "bucket_id",
     "mode",
@@ -130,9 +130,9 @@ impl<'a> Options<'a> {
         if bytes == [0x90] {
             return Ok(options);
         }
-        let len = reader.map_len().map_err(|_| Error::new(Code::Argument, "the options are a map"))?;
+        let len = reader.map_len().map_err(|_| Error::new(Code::Argument, "the options must be a map"))?;
         for _ in 0..len {
-            let name = reader.str().map_err(|_| Error::new(Code::Argument, "the names of options are strings"))?;
+            let name = reader.str().map_err(|_| Error::new(Code::Argument, "option names must be strings"))?;
             let value = reader.raw()?;
             if value != [0xc0] {
                 options.set(name, value)?;
@@ -143,7 +143,7 @@ impl<'a> Options<'a> {
 
     fn set(&mut self, name: &str, value: &'a [u8]) -> Result<()> {
         let mut reader = Reader::new(value);
-        let wrong = |what: &str| Error::new(Code::Argument, format!("option \"{name}\" is {what}"));
+        let wrong = |what: &str| Error::new(Code::Argument, format!("option \"{name}\" must be {what}"));
         match name {
             "timeout" => {
                 let seconds = reader.number().map_err(|_| wrong("a number of seconds"))?;
@@ -180,7 +180,7 @@ impl<'a> Options<'a> {
     /// Errors: `Argument`, `NoSuchColumn`.
     pub fn projection(&self, layout: &Layout) -> Result<Option<Projection>> {
         let Some(bytes) = self.fields else { return Ok(None) };
-        let malformed = |_| Error::new(Code::Argument, "option \"fields\" is an array of column names");
+        let malformed = |_| Error::new(Code::Argument, "option \"fields\" must be an array of column names");
         let mut reader = Reader::new(bytes);
         let len = reader.array_len().map_err(malformed)?;
         if len > model::table::COLUMNS_MAX {
@@ -194,7 +194,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Some columns of a table, in the order in which the result has them.
+/// The columns of a result, in output order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Projection {
     pub columns: Vec<usize>,
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_named_when_they_are_wrong() {
+    fn errors_name_the_invalid_argument() {
         let refuse = |bytes: &[u8]| {
             let mut args = Args::new("picodata.crud.get", bytes)?;
             args.text("the table")?;
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(message(&[0x90]), "argument 1 of picodata.crud.get, the table, is missing");
         assert_eq!(message(&[0x91, 1]), "argument 1 of picodata.crud.get, the table, is not a string");
         assert_eq!(message(&[0x92, 0xa1, b't', 0xc0]), "argument 2 of picodata.crud.get, the key, is missing");
-        assert_eq!(message(&[0x93, 0xa1, b't', 1, 1]), "the options are a map");
+        assert_eq!(message(&[0x93, 0xa1, b't', 1, 1]), "the options must be a map");
         assert_eq!(
             message(&[0x94, 0xa1, b't', 1, 0xc0, 1]),
             "picodata.crud.get takes at most 3 arguments, 4 are given"
@@ -252,8 +252,11 @@ mod tests {
         assert_eq!(read(&good), Ok(expected));
         let error = |entries: &[(&str, &[u8])]| read(&options(entries)).unwrap_err().to_string();
         assert_eq!(error(&[("timeuot", &[1])]), "there is no option \"timeuot\" (hint: did you mean \"timeout\"?)");
-        assert_eq!(error(&[("timeout", &[0xff])]), "option \"timeout\" is a number of seconds that is not negative");
-        assert_eq!(error(&[("noreturn", &[1])]), "option \"noreturn\" is true or false");
+        assert_eq!(
+            error(&[("timeout", &[0xff])]),
+            "option \"timeout\" must be a number of seconds that is not negative"
+        );
+        assert_eq!(error(&[("noreturn", &[1])]), "option \"noreturn\" must be true or false");
         assert_eq!(read(&options(&[("timeout", &[0xc0])])), Ok(Options::default()));
         assert_eq!(read(&options(&[("mode", &[7]), ("bucket_id", &[7])])), Ok(Options::default()));
     }

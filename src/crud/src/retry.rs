@@ -1,31 +1,31 @@
-//! Whether a router tries again, decided without a clock or a network.
+//! Decides whether a router retries a failed request. It uses neither a clock nor the network.
 //!
-//! What was refused changed nothing and is tried again once the catalog or the connections have changed. What was
-//! sent and not answered may have happened: a read is asked again, a write never is.
+//! A refused request changed nothing, and is retried once the catalog or the connections have changed. A request that
+//! was sent but got no response may have been applied: a read is retried, a write never is.
 
 use model::{Code, Error};
 
-/// How an attempt failed.
+/// The way in which an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The other instance answered: nothing was done. With the catalog version that it had applied.
+    /// The other instance refused the request and changed nothing. Carries its applied catalog version.
     Refused(Error, u64),
     /// The request was not sent.
     NotSent(Error),
-    /// The request was sent, and no answer came.
+    /// The request was sent, but no response arrived.
     NoAnswer(Error),
 }
 
-/// What to do about a failed attempt.
+/// The action to take after a failed attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Try again when this instance's catalog has this version, or when anything changes that the answer may depend on.
+    /// Retry when the local catalog reaches this version, or after any change that may affect the outcome.
     Wait { version: u64 },
-    /// Tell the user.
+    /// Return this error to the user.
     Fail(Error),
 }
 
-/// Decides about a failed attempt of a read or a write.
+/// Decides whether to retry a failed read or write.
 pub fn next(failure: Failure, is_write: bool) -> Next {
     match failure {
         Failure::Refused(error, version) if is_passing(error.code) => Next::Wait { version },
@@ -38,16 +38,16 @@ pub fn next(failure: Failure, is_write: bool) -> Next {
     }
 }
 
-/// The error of a request whose time ran out while it waited to be tried again: nothing was changed.
+/// Returns the error for a request that timed out while waiting for a retry. Nothing was changed.
 pub fn out_of_time(last: &Error) -> Error {
-    let error = Error::new(Code::Timeout, format!("time ran out: {}", last.message));
+    let error = Error::new(Code::Timeout, format!("timed out: {}", last.message));
     match &last.hint {
         Some(hint) => error.with_hint(hint.clone()),
         None => error,
     }
 }
 
-/// What another attempt can find different.
+/// Whether a retry may succeed after an error with this code.
 fn is_passing(code: Code) -> bool {
     use Code::{BucketLocked, NoMaster, NotReady, SchemaChanged, TooFewInSync, WrongBucket};
     matches!(code, WrongBucket | BucketLocked | NoMaster | SchemaChanged | NotReady | TooFewInSync)
@@ -75,16 +75,16 @@ mod tests {
         for code in Code::ALL {
             match next(Failure::NoAnswer(error(*code)), true) {
                 Next::Wait { .. } => panic!("{code:?}"),
-                Next::Fail(told) => {
+                Next::Fail(returned) => {
                     let expected = if is_network(*code) { Code::Unknown } else { *code };
-                    assert_eq!(told.code, expected);
+                    assert_eq!(returned.code, expected);
                 }
             }
         }
     }
 
     #[test]
-    fn what_changed_nothing_is_tried_again_when_that_can_help() {
+    fn transient_failures_that_changed_nothing_are_retried() {
         assert_eq!(next(Failure::Refused(error(Code::WrongBucket), 9), true), Next::Wait { version: 9 });
         assert_eq!(next(Failure::Refused(error(Code::BucketLocked), 9), true), Next::Wait { version: 9 });
         assert_eq!(next(Failure::Refused(error(Code::DuplicateKey), 9), true), Next::Fail(error(Code::DuplicateKey)));

@@ -1,8 +1,8 @@
-//! Rows, objects and keys: from the MessagePack that a user sent to the tuple or key that box takes.
+//! Converts the rows, objects and keys that users send into the tuples and keys that box stores.
 //!
-//! A sharded table's tuple and key begin with the bucket id, which is computed from the values just written: its
-//! position is kept free and filled in at the end, so that a row is walked once. Like every integer it is stored in the
-//! shortest form: Tarantool compares keys by their bytes, so that another form of the same number is another key to it.
+//! Tuples and keys of a sharded table begin with the bucket id, which is computed from the values after it. Space for
+//! it is reserved and filled in at the end, so that a row is traversed once. Like every integer it is stored in the
+//! shortest encoding: Tarantool compares keys by their bytes, so another encoding would be a different key.
 
 use crate::cell::double;
 use crate::layout::Layout;
@@ -25,8 +25,8 @@ impl<'a> RowWriter<'a> {
     /// Consumes an array of column values and appends the tuple. Columns at the end that are nullable or have a
     /// default may be missing.
     ///
-    /// Returns the bucket, 0 for a global table. On an error `out` holds garbage behind its old end. Errors: `Argument`
-    /// for what is no array or has a wrong length, `NullViolation`, `WrongType`, `ValueOutOfRange`.
+    /// Returns the bucket, 0 for a global table. On an error `out` holds garbage after its old end. Errors: `Argument`
+    /// for a non-array or a wrong length, `NullViolation`, `WrongType`, `ValueOutOfRange`.
     pub fn row(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
         let given = reader.array_len().map_err(|_| self.not_an_array("row"))?;
         let columns = &self.layout.table.columns;
@@ -73,12 +73,13 @@ impl<'a> RowWriter<'a> {
         let count = reader.map_len().map_err(|_| {
             Error::new(
                 Code::Argument,
-                format!("an object of table \"{}\" is a map of names to values", self.layout.table.name),
+                format!("an object of table \"{}\" must be a map of names to values", self.layout.table.name),
             )
         })?;
         let mut given: Vec<Option<&[u8]>> = vec![None; columns.len()];
         for _ in 0..count {
-            let name = reader.str().map_err(|_| Error::new(Code::Argument, "the names in an object are strings"))?;
+            let name =
+                reader.str().map_err(|_| Error::new(Code::Argument, "the names in an object must be strings"))?;
             let position = self.layout.require_column(name)?;
             if given[position].replace(reader.raw()?).is_some() {
                 return Err(Error::new(Code::Argument, format!("column \"{name}\" is given twice")));
@@ -87,7 +88,7 @@ impl<'a> RowWriter<'a> {
         self.row_by_position(&given, out)
     }
 
-    /// Appends the tuple of values as they were sent, each at its column's position.
+    /// Appends a tuple from raw values that are indexed by column position.
     fn row_by_position(&self, given: &[Option<&[u8]>], out: &mut Vec<u8>) -> Result<BucketId> {
         let columns = &self.layout.table.columns;
         let start = self.begin(columns.len(), out);
@@ -103,9 +104,8 @@ impl<'a> RowWriter<'a> {
         self.finish(start, &self.layout.sharding, out)
     }
 
-    /// Consumes a primary key that is searched for, as an array or, when it is of one column, as the plain value, and
-    /// appends the key of the primary index. Returns its bucket; None when no row can have this key, as 4.6 in a column
-    /// of integers.
+    /// Consumes a primary key to look up (an array, or a plain value for a one-column key) and appends the key of the
+    /// primary index. Returns its bucket; None when no row can have this key, such as 4.6 in an integer column.
     ///
     /// Errors: `Argument` for a wrong length, `NullViolation`, `WrongType`.
     pub fn key(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<Option<BucketId>> {
@@ -116,14 +116,14 @@ impl<'a> RowWriter<'a> {
             return Err(self.wrong_key_width(given));
         }
         let start = self.begin(given, out);
-        let mut is_held = true;
+        let mut is_exact = true;
         for &position in primary_key {
             if reader.take_nil() {
                 return Err(self.null_violation(position));
             }
-            is_held &= write_searched(self.layout, position, reader, out)?.is_eq();
+            is_exact &= write_searched(self.layout, position, reader, out)?.is_eq();
         }
-        if is_held { self.finish(start, &self.layout.sharding_in_key, out).map(Some) } else { Ok(None) }
+        if is_exact { self.finish(start, &self.layout.sharding_in_key, out).map(Some) } else { Ok(None) }
     }
 
     /// Appends the tuple of a complete row of values that are already coerced, as the `sql` crate hands them over.
@@ -141,10 +141,10 @@ impl<'a> RowWriter<'a> {
         self.finish(start, &self.layout.sharding, out)
     }
 
-    /// Checks what the type of a column does not say of its values.
+    /// Checks the constraints on a value that go beyond the column's type.
     ///
-    /// Errors: `NullViolation` for a null where the column takes none, `ValueOutOfRange` for NaN in an index, `Argument` for a
-    /// column that is not there.
+    /// Errors: `NullViolation` for null in a NOT NULL column, `ValueOutOfRange` for NaN in an indexed column,
+    /// `Argument` for a column that does not exist.
     pub fn check(&self, position: usize, value: &Value) -> Result<()> {
         match (self.layout.table.columns.get(position), value) {
             (None, _) => Err(self.wrong_width(position + 1)),
@@ -186,7 +186,7 @@ impl<'a> RowWriter<'a> {
         write_column(self.layout, position, reader, out)
     }
 
-    /// Writes the head of a tuple or key of `len` columns; returns where it starts.
+    /// Writes the array header and a bucket placeholder for a tuple or key of `len` columns; returns its start offset.
     fn begin(&self, len: usize, out: &mut Vec<u8>) -> usize {
         let start = out.len();
         if !self.layout.is_sharded() {
@@ -198,17 +198,17 @@ impl<'a> RowWriter<'a> {
         start
     }
 
-    /// Fills in the bucket of the tuple or key that starts at `start`, whose sharding columns are at `places`.
-    fn finish(&self, start: usize, places: &[usize], out: &mut Vec<u8>) -> Result<BucketId> {
+    /// Fills in the bucket of the tuple or key that starts at `start`, whose sharding columns are at `positions`.
+    fn finish(&self, start: usize, positions: &[usize], out: &mut Vec<u8>) -> Result<BucketId> {
         if !self.layout.is_sharded() {
             return Ok(0);
         }
         let mut columns = Reader::new(&out[start..]);
         columns.array_len()?;
         columns.skip()?;
-        let bucket = self.bucket_of_parts(crate::rebucket::parts(columns, places))?;
+        let bucket = self.bucket_of_parts(crate::rebucket::parts(columns, positions))?;
         let end = out.len() - columns.rest().len();
-        let place = if self.is_wide() { 5 } else { 3 };
+        let reserved = if self.is_wide() { 5 } else { 3 };
         let bytes = bucket.to_be_bytes();
         let (marker, digits) = match bucket {
             0..=0x7f => (bytes[3], &bytes[4..]),
@@ -216,11 +216,11 @@ impl<'a> RowWriter<'a> {
             0x100..=0xffff => (0xcd, &bytes[2..]),
             _ => (0xce, &bytes[..]),
         };
-        let unused = place - 1 - digits.len();
+        let unused = reserved - 1 - digits.len();
         out[end - digits.len()..end].copy_from_slice(digits);
         out[end - digits.len() - 1] = marker;
         if unused > 0 {
-            out.drain(end - place..end - place + unused);
+            out.drain(end - reserved..end - reserved + unused);
         }
         Ok(bucket)
     }
@@ -242,7 +242,10 @@ impl<'a> RowWriter<'a> {
     }
 
     fn not_an_array(&self, what: &str) -> Error {
-        Error::new(Code::Argument, format!("a {what} of table \"{}\" is an array of values", self.layout.table.name))
+        Error::new(
+            Code::Argument,
+            format!("a {what} of table \"{}\" must be an array of values", self.layout.table.name),
+        )
     }
 
     fn wrong_width(&self, given: usize) -> Error {
@@ -268,7 +271,7 @@ impl<'a> RowWriter<'a> {
         null_violation(self.layout, position)
     }
 
-    /// The error of a row without a value for a column whose default is computed, which statements do.
+    /// Returns the error for a row that omits a column with a computed default, which only SQL can evaluate.
     fn is_computed(&self, position: usize) -> Error {
         let table = &self.layout.table;
         let column = &table.columns[position];
@@ -297,13 +300,14 @@ fn is_nan(stored: &[u8]) -> bool {
     double(stored).is_some_and(f64::is_nan)
 }
 
-/// To Tarantool NaN is equal to every number: where an index had one, the rows around it would not be found.
+/// Returns the error for NaN in an indexed column. Tarantool treats NaN as equal to every number, which would break
+/// lookups.
 fn nan_in_index(layout: &Layout, position: usize) -> Error {
-    let message = format!("column \"{}\": NaN has no place in an index", layout.table.columns[position].name);
+    let message = format!("column \"{}\": NaN is not allowed in an index", layout.table.columns[position].name);
     Error::new(Code::ValueOutOfRange, message)
 }
 
-/// Consumes a value that is not nil and that a column is searched for; see `Cell::write_searched`.
+/// Consumes a non-nil search value for a column; see `ColumnCodec::write_searched`.
 pub(crate) fn write_searched(
     layout: &Layout,
     position: usize,
@@ -314,7 +318,7 @@ pub(crate) fn write_searched(
     let side =
         layout.cells[position].write_searched(reader, out).map_err(|error| of_column(layout, position, error))?;
     if is_nan(&out[start..]) && layout.is_indexed(position) {
-        // No row has it, and it lies above all that rows have.
+        // No indexed row contains NaN, and it sorts above all values.
         out.truncate(start);
         Value::Double(f64::INFINITY).write_stored(out);
         return Ok(Ordering::Greater);
@@ -330,21 +334,21 @@ fn of_column(layout: &Layout, position: usize, mut error: Error) -> Error {
 pub(crate) fn null_violation(layout: &Layout, position: usize) -> Error {
     let table = &layout.table;
     let name = &table.columns[position].name;
-    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" can not be null", table.name))
+    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
 }
 
 /// The bucket of a stored tuple or key of a sharded table: its first field.
 ///
-/// Errors: `Argument` when the bytes are no such tuple.
+/// Errors: `Argument` when the bytes are not such a tuple.
 pub fn bucket_of_stored(bytes: &[u8]) -> Result<BucketId> {
-    // Most buckets of a tier of up to 65,535, in rows of up to 14 columns.
+    // Fast path: most buckets of a tier of up to 65,535, in rows of up to 14 columns.
     if let [0x90..=0x9f, 0xcd, high, low, ..] = *bytes {
         return Ok(u32::from(u16::from_be_bytes([high, low])));
     }
     let mut reader = Reader::new(bytes);
     reader.array_len()?;
     let bucket = crate::cell::integer(reader.raw()?).and_then(|bucket| BucketId::try_from(bucket).ok());
-    bucket.ok_or_else(|| Error::new(Code::Argument, "a stored tuple begins with its bucket"))
+    bucket.ok_or_else(|| Error::new(Code::Argument, "a stored tuple must begin with its bucket"))
 }
 
 impl RowWriter<'_> {
@@ -362,7 +366,7 @@ impl RowWriter<'_> {
         Ok(())
     }
 
-    /// An array that is a primary key or a sharding key, with stored values, and its columns.
+    /// Converts a primary key or a sharding key to stored values, and returns them with the key's columns.
     fn stored_key(&self, key: &[u8]) -> Result<(Vec<u8>, &[usize])> {
         let (layout, mut reader) = (self.layout, Reader::new(key));
         let given = reader.array_len()?;
@@ -375,13 +379,17 @@ impl RowWriter<'_> {
                 return Err(self.null_violation(position));
             }
             if write_searched(layout, position, &mut reader, &mut stored)?.is_ne() {
-                return Err(of_column(layout, position, Error::new(Code::ValueOutOfRange, "it can not hold this key")));
+                return Err(of_column(
+                    layout,
+                    position,
+                    Error::new(Code::ValueOutOfRange, "the key value does not fit its type"),
+                ));
             }
         }
         Ok((stored, columns))
     }
 
-    /// The tier of such a key by a tiering of the table. Errors: as `hashes_of_key`.
+    /// Returns the tier that `tiering` assigns to a primary key or a sharding key. Errors: as `hashes_of_key`.
     pub fn tier_of_key<'t>(&self, tiering: &'t Tiering, key: &[u8]) -> Result<&'t TierBuckets> {
         let (stored, columns) = self.stored_key(key)?;
         let value = |part: usize| {
@@ -390,7 +398,7 @@ impl RowWriter<'_> {
         self.layout.tier(tiering, |part| Ok(Reader::new(value(part).unwrap_or_default())))
     }
 
-    /// The hashes of the sharding key, and of all values, in an array that is a primary key or a sharding key.
+    /// Given a primary key or a sharding key, returns the hash of its sharding columns and the hash of all its values.
     ///
     /// Errors: as `key`; `ValueOutOfRange` when no row can have it.
     pub fn hashes_of_key(&self, key: &[u8]) -> Result<(u64, u64)> {

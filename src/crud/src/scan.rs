@@ -1,8 +1,8 @@
 //! Finds the rows of a selection in one instance's storage.
 //!
-//! The primary index of a sharded table is ordered by bucket first, so rows in the order of the primary key are drawn
-//! from many sorted runs, one a bucket: each run is entered at its first row of interest and left as soon as its rows
-//! can no longer be among those wanted. Every other index is one run.
+//! The primary index of a sharded table is ordered by bucket first, so rows in primary key order come from many sorted
+//! runs, one per bucket. The search seeks to the first candidate row of each run, and leaves the run as soon as its
+//! rows can no longer be in the result. Any other index is a single run.
 
 use crate::compare::{TupleOrder, compare, field_of};
 use crate::layout::Layout;
@@ -13,12 +13,12 @@ use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
 use std::cmp::Ordering;
 
-/// Bytes of rows in one instance's answer.
+/// Maximum size of the rows in one instance's response.
 pub const BYTES_MAX: usize = 64 << 20;
-/// Rows looked at before other fibers get their turn.
+/// The number of rows to examine before yielding to other fibers.
 pub const ROWS_A_TURN: usize = 4096;
 
-/// Where an iterator begins and which way it goes; the numbers are Tarantool's.
+/// The iterator type of a seek; the numbers are Tarantool's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum Direction {
@@ -29,7 +29,7 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// From a key upwards or downwards, with or without the tuples that have it.
+    /// Returns the iterator type for a scan direction and an inclusive or exclusive start key.
     pub fn towards(descending: bool, is_exclusive: bool) -> Direction {
         match (descending, is_exclusive) {
             (false, false) => Direction::GreaterOrEqual,
@@ -40,18 +40,18 @@ impl Direction {
     }
 }
 
-/// An index to walk, in box or in memory.
+/// A cursor over an index, in box or in memory.
 pub trait Walk {
-    /// Restarts at a key: `parts` values one behind the other. A key without parts and `LessOrEqual` begins at the
-    /// highest end.
+    /// Positions the cursor at a key of `parts` concatenated values. An empty key with `LessOrEqual` starts at the
+    /// highest tuple.
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()>;
     /// Appends the next tuple; false at the end.
     fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool>;
-    /// Lets other fibers run; an iterator survives it.
+    /// Yields to other fibers; the cursor stays valid.
     fn pause(&mut self) -> Result<()>;
 }
 
-/// What was found.
+/// The rows that a search found.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Stored tuples in the selection's order; empty when only the count was wanted.
@@ -61,7 +61,7 @@ pub struct Found {
 
 /// Finds the rows of `selection` in these buckets (sorted; ignored for a global table).
 ///
-/// Errors: `LimitExceeded` when they are too many bytes, and what Tarantool says.
+/// Errors: `LimitExceeded` when the rows exceed `BYTES_MAX`, and errors from Tarantool.
 pub fn find(
     walk: &mut impl Walk,
     layout: &Layout,
@@ -103,26 +103,26 @@ struct Search<'a, W> {
     order: TupleOrder,
     count_only: bool,
     found: Found,
-    /// When as many rows as wanted were found in some runs: no row from here on is wanted.
+    /// The last row of the result so far, once it has `rows_max` rows. Rows that sort at or after it are not needed.
     worst: Option<Vec<u8>>,
-    /// The tuple looked at.
+    /// The current tuple.
     tuple: Vec<u8>,
     bytes: usize,
     seen: usize,
 }
 
-/// How a tuple lies to the range of a selection.
+/// The position of a tuple relative to the range of a selection.
 #[derive(PartialEq, Eq)]
 enum Place {
     Wanted,
     /// Not wanted, but a later one of the run may be.
     Skipped,
-    /// This one and all later ones of the run are beyond.
+    /// This tuple and all later ones of the run are past the range.
     Beyond,
 }
 
 impl<W: Walk> Search<'_, W> {
-    /// One ordered run: a secondary index, or the primary index of a global table.
+    /// Scans one ordered run: a secondary index, or the primary index of a global table.
     fn single_run(&mut self) -> Result<()> {
         let (direction, parts, key) = self.start(None);
         self.walk.seek(direction, parts, &key)?;
@@ -146,7 +146,7 @@ impl<W: Walk> Search<'_, W> {
         }
     }
 
-    /// One run a bucket, of those buckets that hold rows.
+    /// Scans the run of each bucket that has rows.
     fn runs(&mut self) -> Result<()> {
         let descending = self.selection.descending;
         let ranges: Vec<BucketRange> =
@@ -166,8 +166,8 @@ impl<W: Walk> Search<'_, W> {
         Ok(())
     }
 
-    /// One bucket's run. Returns the bucket that the iterator ran into, this bucket when it was left early, and None at
-    /// the end of the index.
+    /// Scans one bucket's run. Returns the next bucket that the cursor reached, this bucket if the run was left early,
+    /// or None at the end of the index.
     fn run(&mut self, bucket: BucketId) -> Result<Option<BucketId>> {
         let (direction, parts, key) = self.start(Some(bucket));
         self.walk.seek(direction, parts, &key)?;
@@ -201,7 +201,7 @@ impl<W: Walk> Search<'_, W> {
         }
     }
 
-    /// Where the iterator begins: at the row to continue behind, else at the near end of the range.
+    /// Returns the seek arguments: the `after` row if there is one, else the start of the range.
     fn start(&self, bucket: Option<BucketId>) -> (Direction, usize, Vec<u8>) {
         let mut key = Vec::new();
         let mut parts = 0;
@@ -216,7 +216,7 @@ impl<W: Walk> Search<'_, W> {
                 let width = self.after_width(after);
                 key.extend(after[..width].iter().flatten());
                 parts += width;
-                // A prefix of the order leaves rows to be told apart one by one.
+                // A seek by a prefix must be inclusive; rows with that prefix are then filtered one by one.
                 width == after.len()
             }
             (None, Some(near)) => {
@@ -229,13 +229,13 @@ impl<W: Walk> Search<'_, W> {
         (Direction::towards(descending, is_exclusive), parts, key)
     }
 
-    /// How many of the order's values are parts of the index's own key.
+    /// Returns how many of the `after` values are parts of the index's own key.
     fn after_width(&self, after: &[Vec<u8>]) -> usize {
         crate::selection::index_columns(self.layout, self.selection.index)
             .map_or(0, |columns| columns.len().min(after.len()))
     }
 
-    /// Drops what cannot be among the rows wanted, now and then.
+    /// Drops the rows that cannot be in the result, once enough rows have accumulated.
     fn prune(&mut self) {
         if self.selection.rows_max.is_some_and(|rows_max| self.found.tuples.len() >= rows_max.saturating_mul(2).max(64))
         {
@@ -278,7 +278,7 @@ fn keep(found: &mut Found, bytes: &mut usize, tuple: &[u8], count_only: bool) ->
     *bytes += tuple.len();
     if *bytes > BYTES_MAX {
         let message = format!("the rows selected are more than {} MiB on one replicaset", BYTES_MAX >> 20);
-        return Err(Error::new(Code::LimitExceeded, message).with_hint("ask for pages with `first` and `after`"));
+        return Err(Error::new(Code::LimitExceeded, message).with_hint("paginate with `first` and `after`"));
     }
     found.tuples.push(tuple.to_vec());
     Ok(())
@@ -317,7 +317,7 @@ pub fn contains(ranges: &[BucketRange], bucket: BucketId) -> bool {
     ranges.get(at).is_some_and(|range| range.contains(bucket))
 }
 
-/// Merges sorted answers of several replicasets into one, at most `rows_max` long.
+/// Merges the sorted results of several replicasets into one of at most `rows_max` rows.
 pub fn merge(order: &TupleOrder, answers: Vec<Vec<Vec<u8>>>, rows_max: Option<usize>) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = Vec::with_capacity(answers.iter().map(Vec::len).sum());
     all.extend(answers.into_iter().flatten());

@@ -1,5 +1,4 @@
-//! What rows a `select` or `count` wants: from conditions like `{'>=', 'age', 18}` to an index, a range of it, filters
-//! for the rest, and an order.
+//! Plans a `select` or `count`: turns conditions like `{'>=', 'age', 18}` into an index, a range, filters and an order.
 //!
 //! The first condition that names an index, or the first column of one, picks the index and with it the order of the
 //! rows: ascending, or descending for `<` and `<=`. Without such a condition the primary key does. A later condition on
@@ -13,7 +12,7 @@ use model::msgpack::{self, Reader};
 use model::{BucketId, Code, ColumnType, Error, Result};
 use std::cmp::Ordering;
 
-/// What the primary index is called in box, and in requests that no other index of this name takes up.
+/// The name of the primary index in box. Requests may use it too, unless another index has this name.
 pub const PRIMARY_INDEX_NAME: &str = "primary";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +42,8 @@ impl Operator {
         [Equal, Less, LessOrEqual, GreaterOrEqual, Greater].get(usize::try_from(number).ok()?).copied()
     }
 
-    /// The operator that compares with a value of the column as this one does with a value on that side of it, between which
-    /// and the column's value there is no other. None when no value of the column meets it.
+    /// Returns the equivalent operator when the search value is replaced by the nearest value that the column can hold.
+    /// `side` is how the search value compares with that one. None when no value of the column can match.
     pub(crate) fn beside(self, side: Ordering) -> Option<Operator> {
         Some(match (self, side) {
             (operator, Ordering::Equal) => operator,
@@ -67,7 +66,7 @@ impl Operator {
     }
 }
 
-/// Some columns, compared in turn with some stored values.
+/// A lexicographic comparison of columns with stored values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     pub operator: Operator,
@@ -82,7 +81,7 @@ impl Condition {
         self.operator.accepts(self.compare(layout, tuple))
     }
 
-    /// How the tuple's columns compare with the values.
+    /// Compares the tuple's columns with the values.
     pub fn compare(&self, layout: &Layout, tuple: &[u8]) -> Ordering {
         for (&column, value) in self.columns.iter().zip(&self.values) {
             let field = layout.column(tuple, column).unwrap_or(&[0xc0]);
@@ -94,7 +93,7 @@ impl Condition {
         Ordering::Equal
     }
 
-    /// The values one behind the other, as a key continues.
+    /// Returns the concatenated values, for use as parts of an index key.
     pub fn key(&self) -> Vec<u8> {
         self.values.concat()
     }
@@ -111,7 +110,7 @@ pub struct Selection {
     /// The upper bound, on a prefix of the index's columns; its operator is `<` or `<=`.
     pub upper: Option<Condition>,
     pub filters: Vec<Condition>,
-    /// Values of the order's fields: only rows behind them are wanted.
+    /// The pagination cursor: values of the order's fields. Only rows after it are selected.
     pub after: Option<Vec<Vec<u8>>>,
     /// Rows to find at most; None for all.
     pub rows_max: Option<usize>,
@@ -135,16 +134,16 @@ impl Selection {
     ///
     /// Errors: `Argument`, `NoSuchColumn`, `WrongType`, `LimitExceeded`.
     pub fn read(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Selection>> {
-        let Some(mut asked) = conditions::read(layout, reader)? else { return Ok(None) };
+        let Some(mut parsed) = conditions::read(layout, reader)? else { return Ok(None) };
         let mut selection = Selection::default();
-        let scanned = asked.iter().enumerate().find_map(|(at, asked)| asked.index.map(|index| (at, index)));
+        let scanned = parsed.iter().enumerate().find_map(|(at, parsed)| parsed.index.map(|index| (at, index)));
         if let Some((at, index)) = scanned {
-            let first = asked.remove(at);
+            let first = parsed.remove(at);
             selection.index = index;
             selection.descending = matches!(first.operator, Operator::Less | Operator::LessOrEqual);
             first.condition.into_iter().for_each(|condition| selection.bound(condition));
         }
-        for condition in asked.into_iter().filter_map(|asked| asked.condition) {
+        for condition in parsed.into_iter().filter_map(|parsed| parsed.condition) {
             let is_bound = selection.can_bound(&condition);
             if is_bound { selection.bound(condition) } else { selection.filters.push(condition) }
         }
@@ -190,10 +189,10 @@ impl Selection {
         Ok(TupleOrder { fields, descending: self.descending })
     }
 
-    /// Sets the row behind which to begin: an array of the columns `shown`, which the rows found have, or of all columns; or
-    /// a map that names those that order the rows.
+    /// Sets the row after which the scan starts: an array of the result's columns (`shown`) or of all columns, or a map
+    /// with the columns that order the rows.
     ///
-    /// Errors: `Argument` when such a column is missing, or can not hold its value; `NoSuchColumn`, `WrongType`.
+    /// Errors: `Argument` when such a column is missing, or cannot hold its value; `NoSuchColumn`, `WrongType`.
     pub fn set_after(&mut self, writer: &RowWriter<'_>, reader: &mut Reader<'_>, shown: &[usize]) -> Result<()> {
         let after = After { writer, given: given_after(writer.layout, reader, shown)? };
         let order = self.order(writer.layout)?;
@@ -206,7 +205,7 @@ impl Selection {
         Ok(())
     }
 
-    /// The same selection after the table's rows have changed their tier: the row to begin behind has another bucket.
+    /// Returns the selection with the bucket of its `after` row recomputed, for a table whose rows have changed tier.
     ///
     /// Errors: `NoSuchIndex`.
     pub fn rebucketed(&self, writer: &RowWriter<'_>) -> Result<Self> {
@@ -246,24 +245,24 @@ impl Selection {
 
     /// The value that a column must have by these conditions.
     fn equal_value(&self, column: usize) -> Option<&[u8]> {
-        let within = |condition: &Condition| condition.columns.iter().position(|c| *c == column);
+        let position_in = |condition: &Condition| condition.columns.iter().position(|c| *c == column);
         if let (Some(lower), Some(upper)) = (&self.lower, &self.upper)
             && lower.values == upper.values
             && lower.operator == Operator::GreaterOrEqual
             && upper.operator == Operator::LessOrEqual
-            && let Some(at) = within(lower)
+            && let Some(at) = position_in(lower)
         {
             return Some(&lower.values[at]);
         }
         let equalities = self.filters.iter().filter(|condition| condition.operator == Operator::Equal);
-        equalities.filter_map(|condition| within(condition).map(|at| condition.values[at].as_slice())).next()
+        equalities.filter_map(|condition| position_in(condition).map(|at| condition.values[at].as_slice())).next()
     }
 }
 
-/// The row behind which to begin.
+/// The row after which a scan starts.
 struct After<'a> {
     writer: &'a RowWriter<'a>,
-    /// What was sent for each column.
+    /// The raw value that the user sent for each column.
     given: Vec<Option<&'a [u8]>>,
 }
 
@@ -276,14 +275,14 @@ impl After<'_> {
         let bytes = self.given[column]
             .ok_or_else(|| refuse(&format!("lacks column \"{name}\", by which the rows are ordered")))?;
         let (mut bytes, mut value) = (Reader::new(bytes), Vec::new());
-        let is_held = if bytes.take_nil() {
+        let is_exact = if bytes.take_nil() {
             msgpack::write_nil(&mut value);
             layout.table.columns[column].nullable
         } else {
             write_searched(layout, column, &mut bytes, &mut value)?.is_eq()
         };
-        if !is_held {
-            return Err(refuse(&format!("is no row of the table: column \"{name}\" can not hold its value")));
+        if !is_exact {
+            return Err(refuse(&format!("is not a row of the table: column \"{name}\" cannot hold its value")));
         }
         Ok(value)
     }
@@ -303,13 +302,13 @@ fn given_after<'a>(layout: &Layout, reader: &mut Reader<'a>, shown: &[usize]) ->
     let mut given: Vec<Option<&[u8]>> = vec![None; layout.width()];
     if matches!(reader.peek()?, 0x80..=0x8f | 0xde | 0xdf) {
         for _ in 0..reader.map_len()? {
-            let name = reader.str().map_err(|_| Error::new(Code::Argument, "the names in `after` are strings"))?;
+            let name = reader.str().map_err(|_| Error::new(Code::Argument, "the names in `after` must be strings"))?;
             given[layout.require_column(name)?] = Some(reader.raw()?);
         }
         return Ok(given);
     }
     let len =
-        reader.array_len().map_err(|_| Error::new(Code::Argument, "`after` is a row, or a map of its columns"))?;
+        reader.array_len().map_err(|_| Error::new(Code::Argument, "`after` must be a row or a map of its columns"))?;
     let columns = if len == shown.len() { shown } else { &layout.visible };
     if len > columns.len() {
         let message =
@@ -325,7 +324,7 @@ fn given_after<'a>(layout: &Layout, reader: &mut Reader<'a>, shown: &[usize]) ->
 }
 
 fn malformed() -> Error {
-    Error::new(Code::Argument, "another instance sent conditions that can not be read")
+    Error::new(Code::Argument, "another instance sent malformed conditions")
 }
 
 impl Selection {
@@ -349,7 +348,7 @@ impl Selection {
 
     /// Consumes the wire form and checks it against the table.
     ///
-    /// Errors: `Argument` when it is none, `SchemaChanged` when it speaks of columns that are not there.
+    /// Errors: `Argument` when it is malformed, `SchemaChanged` when it refers to columns that do not exist.
     pub fn read_wire(layout: &Layout, reader: &mut Reader<'_>) -> Result<Selection> {
         reader.array_len()?;
         let index = u32::try_from(reader.uint()?).map_err(|_| malformed())?;
@@ -397,7 +396,7 @@ fn read_wire_conditions(layout: &Layout, reader: &mut Reader<'_>) -> Result<Vec<
         let columns: Vec<usize> =
             (0..width).map(|_| reader.uint().map(|column| column as usize)).collect::<Result<_>>()?;
         if columns.is_empty() || columns.iter().any(|column| *column >= layout.width()) {
-            let message = format!("table \"{}\" changed under a request", layout.table.name);
+            let message = format!("table \"{}\" changed while the request ran", layout.table.name);
             return Err(Error::new(Code::SchemaChanged, message));
         }
         conditions.push(Condition { operator, columns, values: read_wire_values(reader)? });

@@ -1,4 +1,4 @@
-//! A scan of stored tuples, slice by slice: what the `sql` crate reads.
+//! Scans stored tuples in slices of bounded size, for the `sql` crate.
 //!
 //! The order is the index's own, so a sharded table's primary index gives its rows by bucket and key. Bounds on the
 //! primary key are looked up in each bucket that holds rows. A scan of several ranges, such as the keys of a join, looks each of
@@ -14,32 +14,32 @@ use model::{BucketId, ColumnType, Result};
 use sharding::BucketRange;
 use std::sync::Arc;
 
-/// Tuples that are looked at for one slice.
+/// Maximum number of tuples examined for one slice.
 pub const SLICE_ROWS_MAX: usize = 4096;
-/// Finding a position in the index counts like this many tuples.
+/// The cost of one index seek, in tuples.
 const SEEK_ROWS: usize = 4;
-/// Bytes after which a slice ends.
+/// The size at which a slice ends.
 pub const SLICE_BYTES_MAX: usize = 4 << 20;
-/// A slice that has to come to a certain tuple, of a table that grows, may be this many times as large.
+/// A slice that must reach a given tuple may exceed the limits by this factor, since the table may have grown.
 const STRETCH: usize = 2;
 
-/// Which tuples to read.
+/// The tuples that a scan reads.
 #[derive(Clone, Debug)]
 pub struct SliceRequest {
     pub layout: Arc<Layout>,
     /// The number of the index; 0 is the primary one.
     pub index: u32,
     pub descending: bool,
-    /// The ranges to read. Of several, each lies behind those before it, and each of an index that begins with the
-    /// bucket has one. Several are read in ascending order.
+    /// The ranges to read. Several ranges must be sorted and disjoint, and are read in ascending order; each must name
+    /// its bucket if the index begins with the bucket.
     pub ranges: Vec<SliceRange>,
     /// The buckets to read, sorted, without overlaps. Ignored for a global table.
     pub buckets: Vec<BucketRange>,
-    /// How many tuples to read at most.
+    /// Maximum number of tuples to read.
     pub rows_max: Option<usize>,
 }
 
-/// A part of an index.
+/// A key range of an index.
 #[derive(Clone, Debug, Default)]
 pub struct SliceRange {
     /// The lower bound, on a prefix of the index's columns, with `>` or `>=`.
@@ -50,7 +50,7 @@ pub struct SliceRange {
     pub bucket: Option<BucketId>,
 }
 
-/// The order in which an index gives its tuples.
+/// Returns the order of the tuples in an index.
 ///
 /// Errors: `NoSuchIndex`.
 pub(crate) fn order_of(layout: &Layout, index: u32, descending: bool) -> Result<TupleOrder> {
@@ -61,33 +61,33 @@ pub(crate) fn order_of(layout: &Layout, index: u32, descending: bool) -> Result<
     Ok(order)
 }
 
-/// A running scan without its iterator.
+/// The state of a sliced scan. The caller holds the cursor.
 #[derive(Debug)]
 pub struct Slicer {
     request: SliceRequest,
     /// Whether the index begins with the bucket.
     by_bucket: bool,
-    /// The part of the index that is read now.
+    /// The position in `request.ranges` of the key range being read.
     part: usize,
-    /// Where to go on: the range of buckets, counted in the scan's direction, and the bucket in it.
+    /// The resume position: the bucket range, counted in scan direction, and the bucket in it.
     range: usize,
     bucket: BucketId,
     is_positioned: bool,
-    /// Where to go on, as a whole key of the index: behind its tuple.
+    /// A full index key after which the next seek resumes.
     behind: Option<(usize, Vec<u8>)>,
     is_done: bool,
     rows: usize,
     pub(crate) slice_rows: usize,
 }
 
-/// How a slice ended.
+/// The reason why a slice ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The slice is full; there may be more.
     Full,
-    /// What it was to come to has been passed.
+    /// The scan passed the requested end tuple.
     Reached,
-    /// There is nothing more.
+    /// The scan is complete.
     AtEnd,
 }
 
@@ -115,11 +115,11 @@ impl Slicer {
         slicer
     }
 
-    /// Appends the next slice of those tuples that `is_wanted` to `bytes`, and where each of them ends to `ends`. A
-    /// slice ends after a bounded number of tuples seen, wanted or not, so it may be empty. Returns false when there
-    /// are no more.
+    /// Appends the next slice of the tuples that satisfy `is_wanted` to `bytes`, and the end offset of each to `ends`.
+    /// A slice ends after a bounded number of examined tuples, so it may be empty. Returns false when there are no more
+    /// slices.
     ///
-    /// Errors: what Tarantool says.
+    /// Errors: those of Tarantool.
     pub fn next(
         &mut self,
         walk: &mut impl Walk,
@@ -131,7 +131,8 @@ impl Slicer {
         Ok(ended != Ended::AtEnd)
     }
 
-    /// As `next`, up to the first tuple that `is_beyond`, which is not given. A slice that does not get there is larger.
+    /// Like `next`, but stops before the first tuple that satisfies `is_beyond`. The slice may be larger than usual to
+    /// reach it.
     pub(crate) fn next_until(
         &mut self,
         walk: &mut impl Walk,
@@ -193,7 +194,7 @@ impl Slicer {
         *index == 0 && !descending && rows_max.is_none() && matches!(&ranges[..], [range] if is_open(range))
     }
 
-    /// Goes on behind a tuple of the primary index, whether it is still there or not. Of a scan that `is_full` only.
+    /// Resumes after a tuple of the primary index, even if it has been deleted. Requires `is_full`.
     pub(crate) fn go_on_behind(&mut self, tuple: &[u8]) -> Result<()> {
         if self.by_bucket {
             self.range = 0;
@@ -206,22 +207,22 @@ impl Slicer {
         Ok(())
     }
 
-    /// There is nothing more to read.
+    /// Ends the scan.
     pub(crate) fn finish(&mut self) {
         self.is_done = true;
     }
 
-    /// Whether fewer tuples were given than wanted.
+    /// Whether the scan is still below its row limit.
     pub(crate) fn takes_more(&self) -> bool {
         self.request.rows_max.is_none_or(|rows_max| self.rows < rows_max)
     }
 
-    /// A tuple was given that did not come from the index.
+    /// Counts a returned tuple that did not come from the index.
     pub(crate) fn count_row(&mut self) {
         self.rows += 1;
     }
 
-    /// Whether a tuple is among those that the scan is for, wherever its walk is.
+    /// Whether a tuple is in the scan's ranges and buckets, regardless of the cursor's position.
     pub(crate) fn covers(&self, tuple: &[u8]) -> Result<bool> {
         let SliceRequest { layout, ranges, buckets, .. } = &self.request;
         let bucket = if layout.is_sharded() { bucket_of_stored(tuple)? } else { 0 };
@@ -229,7 +230,7 @@ impl Slicer {
             return Ok(false);
         }
         let accepts = |bound: &Option<Condition>| bound.as_ref().is_none_or(|b| b.accepts(layout, tuple));
-        // The last one that begins at the tuple or before it.
+        // Find the last range that starts at or before the tuple.
         let begins = |range: &SliceRange| match range.bucket {
             Some(of) if self.by_bucket && of != bucket => of < bucket,
             _ => accepts(&range.lower),
@@ -238,7 +239,7 @@ impl Slicer {
         Ok(range.is_some_and(|range| accepts(&range.upper) && range.bucket.is_none_or(|of| of == bucket)))
     }
 
-    /// Whether there are several parts of the index to look up.
+    /// Whether the scan has several key ranges.
     fn has_list(&self) -> bool {
         self.request.ranges.len() > 1
     }
@@ -280,7 +281,7 @@ impl Slicer {
         walk.seek(Direction::towards(self.request.descending, is_exclusive), parts, &key)
     }
 
-    /// Whether the tuple under the iterator is part of the scan; moves on where it is not.
+    /// Whether the current tuple belongs to the scan. If not, advances to the next range or bucket where needed.
     fn wants(&mut self, tuple: &[u8]) -> Result<bool> {
         let layout = &self.request.layout;
         let is_beyond = self.has_bounds() && self.far().is_some_and(|far| !far.accepts(layout, tuple));
@@ -333,7 +334,7 @@ impl Slicer {
         }
     }
 
-    /// Goes on at this bucket, or at the next one of the scan behind it.
+    /// Continues at this bucket, or at the scan's next bucket after it.
     fn go_to(&mut self, bucket: BucketId) {
         let descending = self.request.descending;
         let is_past = |range: BucketRange| if descending { bucket < range.first } else { bucket > range.last };

@@ -1,7 +1,7 @@
-//! Update operations: from `{{'+', 'price', 1}, ...}`, on columns, to Tarantool's, on fields of the stored tuple.
+//! Translates update operations on columns, such as `{{'+', 'price', 1}, ...}`, into Tarantool's operations on fields.
 //!
-//! Arguments are brought to the column's type here, so that Tarantool never makes a double out of a decimal column.
-//! What only the result can tell (a SMALLINT that grew too large) is marked for a second look at the storage.
+//! Arguments are coerced to the column's type here, so that Tarantool never turns a decimal into a double. Operations
+//! whose result may not fit, such as a SMALLINT overflow, are flagged for a check on the storage.
 
 use crate::cell::Cell;
 use crate::layout::Layout;
@@ -11,7 +11,7 @@ use model::{Code, ColumnType, Decimal, Error, Result, Value, text};
 
 /// The number of the first field in the operations that this module writes for Tarantool.
 pub const INDEX_BASE: i32 = 1;
-/// Operations in one update; Tarantool takes no more.
+/// Maximum number of operations in one update, which is Tarantool's limit.
 pub const OPERATIONS_MAX: usize = 4000;
 
 /// Consumes the user's operations and appends Tarantool's, as one array. Returns whether the storage has to check the
@@ -23,7 +23,7 @@ pub fn translate(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
     if count > OPERATIONS_MAX {
         return Err(Error::new(
             Code::LimitExceeded,
-            format!("{count} operations in an update, at most {OPERATIONS_MAX} are taken"),
+            format!("{count} operations in an update, at most {OPERATIONS_MAX} are allowed"),
         ));
     }
     msgpack::write_array_len(out, count);
@@ -49,7 +49,7 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
         }
         other => {
             let hint = "the operators are = + - & | ^ :";
-            return Err(Error::new(Code::Argument, format!("'{other}' is no update operator")).with_hint(hint));
+            return Err(Error::new(Code::Argument, format!("'{other}' is not an update operator")).with_hint(hint));
         }
     };
     if len != len_wanted {
@@ -58,9 +58,8 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
     }
     let position = column(layout, reader)?;
     if layout.table.primary_key.contains(&position) {
-        let message =
-            format!("column \"{}\" is part of the primary key and can not be updated", name(layout, position));
-        return Err(Error::new(Code::Argument, message).with_hint("delete the row and insert it anew"));
+        let message = format!("column \"{}\" is part of the primary key and cannot be updated", name(layout, position));
+        return Err(Error::new(Code::Argument, message).with_hint("delete the row and insert it again"));
     }
     write_head(layout, position, operator, len, out);
     argument(layout, position, operator, reader, out)?;
@@ -75,7 +74,7 @@ fn write_head(layout: &Layout, position: usize, operator: &str, len: usize, out:
     msgpack::write_uint(out, field as u64);
 }
 
-/// A column by name, by number from 1, or from the end by a negative number.
+/// Consumes a column reference: a name, a number from 1, or a negative number that counts from the end.
 fn column(layout: &Layout, reader: &mut Reader<'_>) -> Result<usize> {
     if let Ok(name) = { *reader }.str() {
         reader.skip()?;
@@ -83,8 +82,8 @@ fn column(layout: &Layout, reader: &mut Reader<'_>) -> Result<usize> {
     }
     let number = reader.int().map_err(|_| malformed())?;
     let width = layout.visible.len() as i64;
-    let place = if number < 0 { width + number } else { number - 1 };
-    let position = usize::try_from(place).ok().and_then(|place| layout.visible.get(place));
+    let index = if number < 0 { width + number } else { number - 1 };
+    let position = usize::try_from(index).ok().and_then(|index| layout.visible.get(index));
     position.copied().ok_or_else(|| {
         let message = format!("table \"{}\" has {width} columns, none has the number {number}", layout.table.name);
         Error::new(Code::NoSuchColumn, message)
@@ -127,7 +126,7 @@ fn argument(
     }
 }
 
-/// The number that '+' and '-' take, in a form that keeps Tarantool's result in the column's type.
+/// Appends the operand of '+' or '-', in a form that keeps Tarantool's result in the column's type.
 fn operand(layout: &Layout, position: usize, cell: Cell, value: Value, out: &mut Vec<u8>) -> Result<()> {
     use ColumnType as T;
     let value = match (cell.ty, value) {
@@ -146,7 +145,7 @@ fn operand(layout: &Layout, position: usize, cell: Cell, value: Value, out: &mut
     if value.is_null() {
         return Err(Error::new(
             Code::WrongType,
-            format!("column \"{}\": null can not be added", name(layout, position)),
+            format!("column \"{}\": null cannot be added", name(layout, position)),
         ));
     }
     value.write_stored(out);
@@ -178,14 +177,14 @@ fn does_not_apply(layout: &Layout, position: usize, operator: &str) -> Error {
 }
 
 fn malformed() -> Error {
-    Error::new(Code::Argument, "update operations are an array of {operator, column, argument}")
+    Error::new(Code::Argument, "update operations must be an array of {operator, column, argument}")
 }
 
-/// Tarantool's operations with those of `kept`, which `check_tuple` has returned, in place of those on the same fields:
-/// Tarantool takes one a field.
+/// Merges `corrections` from `check_tuple` into Tarantool's operations, replacing those on the same fields: Tarantool
+/// allows one operation per field.
 ///
 /// Errors: `Argument` for broken bytes.
-pub fn replaced(operations: &[u8], kept: &[u8]) -> Result<Vec<u8>> {
+pub fn replaced(operations: &[u8], corrections: &[u8]) -> Result<Vec<u8>> {
     let list = |bytes| -> Result<Vec<(u64, &[u8])>> {
         let mut reader = Reader::new(bytes);
         let count = reader.array_len()?;
@@ -199,29 +198,29 @@ pub fn replaced(operations: &[u8], kept: &[u8]) -> Result<Vec<u8>> {
             })
             .collect()
     };
-    let kept = list(kept)?;
+    let corrections = list(corrections)?;
     let mut all = list(operations)?;
-    all.retain(|(field, _)| kept.iter().all(|(other, _)| other != field));
-    all.extend(kept);
+    all.retain(|(field, _)| corrections.iter().all(|(other, _)| other != field));
+    all.extend(corrections);
     let mut out = Vec::new();
     msgpack::write_array_len(&mut out, all.len());
     all.iter().for_each(|(_, operation)| out.extend_from_slice(operation));
     Ok(out)
 }
 
-/// Checks a stored tuple that Tarantool computed against the column types. Returns Tarantool's operations that bring
-/// its values to the form that their columns keep; None when they have it.
+/// Checks a tuple that Tarantool computed against the column types. Returns the update operations that bring its values
+/// to their stored form; None when no value needs a correction.
 ///
 /// Errors: `ValueOutOfRange` or `WrongType` with the column's name.
 pub fn check_tuple(layout: &Layout, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
-    let mut kept = Vec::new();
+    let mut corrections = Vec::new();
     let mut reader = Reader::new(tuple);
     reader.array_len()?;
     if layout.is_sharded() {
         reader.skip()?;
     }
     for (position, cell) in layout.cells.iter().enumerate() {
-        // What comes later than the tuple was checked when the column was made.
+        // The values of columns added after the tuple was written were checked when the columns were created.
         if reader.is_empty() {
             break;
         }
@@ -234,14 +233,14 @@ pub fn check_tuple(layout: &Layout, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
             error.message = format!("column \"{}\": {}", name(layout, position), error.message);
             error
         })?;
-        kept.extend(form.map(|form| (position, form)));
+        corrections.extend(form.map(|form| (position, form)));
     }
-    if kept.is_empty() {
+    if corrections.is_empty() {
         return Ok(None);
     }
     let mut out = Vec::new();
-    msgpack::write_array_len(&mut out, kept.len());
-    for (position, form) in kept {
+    msgpack::write_array_len(&mut out, corrections.len());
+    for (position, form) in corrections {
         write_head(layout, position, "=", 3, &mut out);
         out.extend(form);
     }

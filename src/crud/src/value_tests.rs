@@ -1,4 +1,4 @@
-//! Types and values that the tests of this crate draw from.
+//! Proptest strategies for column types and values, shared by the tests of this crate.
 
 use model::{ColumnType, Value};
 use proptest::prelude::*;
@@ -27,7 +27,7 @@ pub fn any_type() -> impl Strategy<Value = ColumnType> {
     ]
 }
 
-/// Values as users send them: near the edges of the types, and texts that some types read.
+/// Generates values as users send them: near the limits of the types, and strings that some types can parse.
 pub fn sent_value() -> impl Strategy<Value = Value> {
     prop_oneof![
         any::<bool>().prop_map(Value::Boolean),

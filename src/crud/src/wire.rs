@@ -1,13 +1,13 @@
-//! Operations as they travel from a router to the master that owns their bucket, and the answers.
+//! The wire format of the operations that a router sends to the master of a bucket, and of the responses.
 //!
-//! An operation is one array of MessagePack, `[verb, flags, table id, table version, ...]`, whose tuples and keys already
-//! are what box takes; they are carried, not decoded. An answer is an array too: of 0 to 2 elements when it went well, of
-//! 4 when it did not: `[code, message, hint, catalog version]`.
+//! An operation is one MessagePack array, `[verb, flags, table id, table version, ...]`. Its tuples and keys are
+//! already in stored form, and are passed on without decoding. A response is an array of 0 to 2 elements on success, or
+//! of 4 on failure: `[code, message, hint, catalog version]`.
 
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Table, TableId};
 
-/// What to do. The numbers are those on the wire.
+/// The type of an operation. The numbers are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Verb {
@@ -33,7 +33,7 @@ pub enum Verb {
     Changes = 9,
     /// Inside `Changes` only. `tuple`: `Conflict` when a row with the primary key is there
     InsertAbsent = 10,
-    /// `[operation, ...]` -> `[[answer, ...]]`; all or none, each sees what those before it did
+    /// `[operation, ...]` -> `[[response, ...]]`; atomic, and each operation sees the changes of the previous ones
     Transaction = 11,
 }
 
@@ -62,7 +62,7 @@ impl Verb {
     }
 }
 
-/// What becomes of the other rows of a many-row operation when one fails.
+/// The effect of one failed row on the other rows of a multi-row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum Mode {
@@ -75,12 +75,12 @@ pub enum Mode {
     Atomic = 2,
 }
 
-/// The flag that the tuple of the answer is not wanted.
+/// Flag: do not return the tuple.
 pub const FLAG_NO_RETURN: u8 = 1;
-/// The flag that the row that comes of an update has to be checked against the column types.
+/// Flag: check the updated row against the column types.
 pub const FLAG_CHECK: u8 = 2;
 
-/// An operation read from the wire; its payload not yet.
+/// An operation whose header is decoded and whose payload is not.
 #[derive(Clone, Copy, Debug)]
 pub struct Op<'a> {
     pub verb: Verb,
@@ -88,14 +88,14 @@ pub struct Op<'a> {
     pub table: TableId,
     /// The catalog version that last changed the table's definition, as far as the router knows.
     pub version: u64,
-    /// Stands before the first element behind the head.
+    /// A reader at the first element after the header.
     pub payload: Reader<'a>,
 }
 
 impl<'a> Op<'a> {
     /// Consumes one operation.
     ///
-    /// Errors: `Argument` when it is none.
+    /// Errors: `Argument` when it is malformed.
     pub fn read(reader: &mut Reader<'a>) -> Result<Op<'a>> {
         let mut payload = Reader::new(reader.raw()?);
         payload.array_len()?;
@@ -110,7 +110,7 @@ impl<'a> Op<'a> {
         self.flags & flag != 0
     }
 
-    /// Whether it only inserts or replaces rows, and reads no value of those that are there.
+    /// Whether the operation only inserts or replaces rows, without reading existing values.
     ///
     /// Errors: `Argument` for a broken payload.
     pub fn writes_whole_rows(&self) -> Result<bool> {
@@ -147,11 +147,11 @@ pub fn read_verb(reader: &mut Reader<'_>) -> Result<Verb> {
 }
 
 fn unknown_verb() -> Error {
-    Error::new(Code::Argument, "an operation of another version of the module arrived")
+    Error::new(Code::Argument, "received an operation from another version of the module")
         .with_hint("run one version on all instances")
 }
 
-/// Writes the head of an operation with `elements` elements behind it.
+/// Writes the header of an operation whose payload has `elements` elements.
 pub fn write_op_head(out: &mut Vec<u8>, verb: Verb, flags: u8, table: &Table, elements: usize) {
     msgpack::write_array_len(out, 4 + elements);
     out.push(verb as u8);
@@ -167,7 +167,7 @@ pub fn write_transaction_head(out: &mut Vec<u8>, operations: usize) {
     msgpack::write_array_len(out, operations);
 }
 
-/// An answer read from the wire.
+/// A decoded response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer<'a> {
     /// Up to two objects.
@@ -176,18 +176,18 @@ pub enum Answer<'a> {
     Refused(Error, u64),
 }
 
-/// The bytes of the objects of a good answer.
+/// The raw objects of a successful response.
 #[derive(Clone, Copy, Debug, PartialEq, Default)]
 pub struct Done<'a> {
     pub first: Option<&'a [u8]>,
     pub second: Option<&'a [u8]>,
 }
 
-/// Consumes one answer.
+/// Consumes one response.
 ///
-/// Errors: `Internal` when the bytes are no answer.
+/// Errors: `Internal` when the response is malformed.
 pub fn read_answer<'a>(reader: &mut Reader<'a>) -> Result<Answer<'a>> {
-    let broken = |_| Error::internal("another instance sent an answer that can not be read");
+    let broken = |_| Error::internal("another instance sent a malformed response");
     match reader.array_len().map_err(broken)? {
         0 => Ok(Answer::Done(Done::default())),
         1 => Ok(Answer::Done(Done { first: Some(reader.raw().map_err(broken)?), second: None })),
@@ -211,7 +211,7 @@ pub fn write_done_nothing(out: &mut Vec<u8>) {
     msgpack::write_array_len(out, 0);
 }
 
-/// Writes an answer of one count.
+/// Writes a response that holds one count.
 pub fn write_done_count(out: &mut Vec<u8>, count: u64) {
     msgpack::write_array_len(out, 1);
     msgpack::write_uint(out, count);
@@ -228,15 +228,15 @@ pub fn write_refused(out: &mut Vec<u8>, error: &Error, version: u64) {
     msgpack::write_uint(out, version);
 }
 
-/// A row of a many-row operation that was not written.
+/// A row of a multi-row operation that was not written.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// Which row of the request, from 0.
+    /// The row's position in the request, from 0.
     pub position: usize,
     pub error: Error,
 }
 
-/// Writes the answer of a many-row operation.
+/// Writes the response to a multi-row operation.
 pub fn write_done_rows(out: &mut Vec<u8>, count: u64, failures: &[Failure]) {
     msgpack::write_array_len(out, 2);
     msgpack::write_uint(out, count);
@@ -249,11 +249,11 @@ pub fn write_done_rows(out: &mut Vec<u8>, count: u64, failures: &[Failure]) {
     }
 }
 
-/// Reads the two elements of a many-row operation's answer.
+/// Reads the count and the failures from the response to a multi-row operation.
 ///
-/// Errors: `Internal` when they are not that.
+/// Errors: `Internal` when they are malformed.
 pub fn read_done_rows(done: Done<'_>) -> Result<(u64, Vec<Failure>)> {
-    let broken = || Error::internal("another instance sent an answer to rows that can not be read");
+    let broken = || Error::internal("another instance sent a malformed response to a multi-row operation");
     let (Some(count), Some(failures)) = (done.first, done.second) else { return Err(broken()) };
     let read = || -> Result<(u64, Vec<Failure>)> {
         let mut reader = Reader::new(failures);
@@ -276,7 +276,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn refusals_survive_the_wire() {
+    fn refusals_round_trip() {
         for error in [
             Error::new(Code::WrongBucket, "bucket 7 is elsewhere"),
             Error::new(Code::DuplicateKey, "é").with_hint("use replace"),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_survive_the_wire() {
+    fn row_failures_round_trip() {
         let failures = vec![Failure { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
         let mut bytes = Vec::new();
         write_done_rows(&mut bytes, 9, &failures);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_verb_is_another_version() {
+    fn an_unknown_verb_is_rejected() {
         let bytes = [0x94, 0x20, 0, 1, 1];
         assert_eq!(Op::read(&mut Reader::new(&bytes)).unwrap_err().code, Code::Argument);
     }

@@ -1,4 +1,4 @@
-//! Stored tuples become what users read.
+//! Tests the encoding of stored tuples as results for users.
 
 use crate::memory::{BUCKETS, column, int, pack, show, table, text, user, users};
 use crud::answer::{cut_rows, write_many_result, write_result};
@@ -37,7 +37,7 @@ fn shown(layout: &Layout, fields: Option<&[&str]>, tuples: &[Vec<u8>]) -> model:
 }
 
 #[test]
-fn rows_come_without_the_bucket() {
+fn results_omit_the_bucket() {
     let tuples = [user(1, "ann", int(30)), user(2, "bob", Value::Null)];
     assert_eq!(
         shown(&users(), None, &tuples).unwrap(),
@@ -49,7 +49,7 @@ fn rows_come_without_the_bucket() {
 }
 
 #[test]
-fn dates_and_times_are_kept_as_numbers_and_read_as_text() {
+fn dates_and_times_are_stored_as_numbers_and_returned_as_strings() {
     let columns = vec![column("day", ColumnType::Date, false), column("at", ColumnType::TimestampTz, true)];
     let layout = Layout::new(Arc::new(table(columns)));
     let mut tuple = Vec::new();
@@ -62,7 +62,7 @@ fn dates_and_times_are_kept_as_numbers_and_read_as_text() {
 }
 
 #[test]
-fn columns_can_be_cut_off_a_result() {
+fn cut_rows_keeps_only_the_named_columns() {
     let mut result = Vec::new();
     write_result(&users(), None, [user(1, "ann", int(30)).as_slice()].into_iter(), &mut result).unwrap();
     let mut members = Reader::new(&result);

@@ -1,4 +1,4 @@
-//! A batch is one transaction in which each operation stands or falls alone.
+//! Tests batches: one transaction in which each operation succeeds or fails independently.
 
 use crate::memory::{
     COLORS, MemoryStore, Spaces, TwoTables, USERS, colors, guard, int, pack, show, tables, text, user, user_key, users,
@@ -25,7 +25,7 @@ impl World {
         Self { tables: tables(), guard: guard(), spaces: RefCell::default() }
     }
 
-    /// Runs operations as one batch and shows what each answered.
+    /// Runs operations as one batch and describes each response.
     fn run(&self, operations: &[Vec<u8>]) -> Vec<String> {
         self.run_on(MemoryStore::new(&self.spaces, &self.tables), operations)
     }
@@ -128,7 +128,7 @@ fn operations_see_each_other_in_order() {
 }
 
 #[test]
-fn an_update_that_leaves_its_type_changes_nothing() {
+fn an_update_that_overflows_its_column_type_changes_nothing() {
     let world = World::new();
     let answers = world.run(&[
         op(Verb::Insert, 0, &[&ann()]),
@@ -142,7 +142,7 @@ fn an_update_that_leaves_its_type_changes_nothing() {
 }
 
 #[test]
-fn many_rows_fail_one_by_one_or_as_their_mode_says() {
+fn a_failed_row_affects_the_other_rows_according_to_the_mode() {
     let tuples = [ann(), ann(), bob()];
     for (mode, answer, left) in [
         (Mode::Each, "count 2 [1: DUPLICATE_KEY]", vec!["1 'ann' 30", "2 'bob' 40"]),
@@ -188,7 +188,7 @@ fn a_failed_commit_fails_every_operation() {
 }
 
 #[test]
-fn buckets_that_are_elsewhere_are_refused_with_the_version() {
+fn refusals_for_locked_and_foreign_buckets_carry_the_catalog_version() {
     let world = World::new();
     world.run(&[op(Verb::Insert, 0, &[&ann()])]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::ReadOnly);
@@ -201,7 +201,7 @@ fn buckets_that_are_elsewhere_are_refused_with_the_version() {
 }
 
 #[test]
-fn operations_whose_answers_would_be_too_much_together_are_left_undone() {
+fn operations_past_the_response_size_limit_are_not_run() {
     let world = World::new();
     let color = |verb: Verb, element: Vec<u8>| {
         let mut out = Vec::new();
@@ -223,7 +223,7 @@ fn operations_whose_answers_would_be_too_much_together_are_left_undone() {
 }
 
 #[test]
-fn global_tables_have_no_buckets_and_unknown_ones_no_rows() {
+fn global_tables_need_no_bucket_and_unknown_tables_are_refused() {
     let world = World::new();
     let mut insert = Vec::new();
     write_op_head(&mut insert, Verb::Insert, 0, &colors().table, 1);
@@ -238,7 +238,7 @@ fn global_tables_have_no_buckets_and_unknown_ones_no_rows() {
 }
 
 #[test]
-fn a_read_of_what_may_be_lost_yet_waits_alone() {
+fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
     let world = World::new();
     world.run(&[op(Verb::Insert, 0, &[&ann()])]);
     let get = op(Verb::Get, 0, &[&user_key(1)]);
@@ -261,7 +261,7 @@ fn a_read_of_what_may_be_lost_yet_waits_alone() {
 }
 
 #[test]
-fn a_transaction_waits_for_the_table_that_asks_for_most() {
+fn a_transaction_commits_with_the_highest_durability_of_its_tables() {
     let local = || Table { id: COLORS, durability: Durability::Local, ..Table::clone(&users().table) };
     let note = || {
         let mut bytes = Vec::new();
@@ -287,13 +287,13 @@ fn a_transaction_waits_for_the_table_that_asks_for_most() {
         world.run_on(too_few, &[insert(), note(), insert()]),
         ["TOO_FEW_IN_SYNC@7", "done", "TOO_FEW_IN_SYNC@7"]
     );
-    // A deposed master refuses, and keeps no client waiting for members that it has no more.
+    // A deposed master refuses the write without waiting for its former members.
     world.guard.borrow_mut().set_version(8, BucketRange::new(1, 30), false);
     assert_eq!(waited(&[insert()]), Some(Durability::Local));
 }
 
 #[test]
-fn a_write_that_is_done_is_not_refused_for_what_was_read_beside_it() {
+fn an_unconfirmed_read_does_not_fail_other_writes_of_its_batch() {
     let local = || Table { id: COLORS, durability: Durability::Local, ..Table::clone(&users().table) };
     let note = {
         let mut bytes = Vec::new();

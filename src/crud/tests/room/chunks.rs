@@ -1,4 +1,4 @@
-//! Scans that go by chunks see their snapshots, whatever is written, read and kept meanwhile.
+//! Tests that scans through the chunk cache see their read views under concurrent writes and other scans.
 
 use crate::memory::{BUCKETS, MemoryWalk, USERS, users};
 use crate::moments::{Write, tuple};
@@ -25,7 +25,7 @@ struct Table {
 }
 
 impl Table {
-    /// Returns the tuple that was there, and the one that is.
+    /// Applies a write and returns the old and the new tuple.
     fn change(&mut self, write: &Write) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         match write {
             Write::Replace(id, age) => {
@@ -41,7 +41,7 @@ impl Table {
     }
 }
 
-/// Walks the table's primary index as it is at each step.
+/// A cursor over the table's primary index that sees the current rows at each step.
 struct TableWalk {
     table: Rc<RefCell<Table>>,
     from: (Direction, usize, Vec<u8>),
@@ -75,7 +75,7 @@ fn any_write() -> impl Strategy<Value = Write> {
     prop_oneof![(0..IDS, 0i64..12).prop_map(|(id, age)| Write::Replace(id, age)), (0..IDS).prop_map(Write::Delete),]
 }
 
-/// Keeps the tuples themselves, as one column.
+/// Chunk content that caches the tuples themselves, as one column.
 #[derive(Clone, Debug)]
 struct Copied {
     rows: usize,
@@ -92,14 +92,14 @@ impl Content for Copied {
     }
 }
 
-/// A scan, what its snapshot was, and what it has given so far.
+/// A running scan, the rows of its read view, and the rows that it has returned so far.
 struct Running {
     scan: MomentScan,
     walk: TableWalk,
     place: Option<Place>,
     expected: Vec<Vec<u8>>,
     found: Vec<Vec<u8>>,
-    /// Whether the slices that it reads are kept.
+    /// Whether the scan fills the cache with the slices that it reads.
     fills: bool,
 }
 
@@ -109,7 +109,7 @@ enum Step {
     Open {
         fills: bool,
     },
-    /// The next slice of one of the scans that run.
+    /// Reads the next slice of one of the running scans.
     Read(prop::sample::Index, bool),
 }
 
@@ -128,7 +128,7 @@ struct World {
     running: Vec<Running>,
     moments: Vec<Rc<RefCell<Moment>>>,
     now: u64,
-    /// Slices that were taken from what was kept.
+    /// The number of slices served from the cache.
     taken: usize,
 }
 
@@ -144,10 +144,10 @@ impl World {
 
     fn open(&mut self, fills: bool) {
         let layout = Arc::clone(&self.table.borrow().layout);
-        let mut moment = Moment::at(self.now);
-        moment.watch(layout);
-        let moment = Rc::new(RefCell::new(moment));
-        self.moments.push(Rc::clone(&moment));
+        let mut read_view = Moment::at(self.now);
+        read_view.watch(layout);
+        let read_view = Rc::new(RefCell::new(read_view));
+        self.moments.push(Rc::clone(&read_view));
         let request = SliceRequest {
             layout: Arc::clone(&self.table.borrow().layout),
             index: 0,
@@ -156,7 +156,7 @@ impl World {
             buckets: self.buckets.clone(),
             rows_max: None,
         };
-        let scan = MomentScan::new(moment, request, false).unwrap().of_slices(3);
+        let scan = MomentScan::new(read_view, request, false).unwrap().of_slices(3);
         assert!(scan.is_full());
         self.running.push(Running {
             scan,
@@ -168,7 +168,7 @@ impl World {
         });
     }
 
-    /// One slice; true when the scan is through.
+    /// Reads one slice; returns true when the scan is complete.
     fn read(&mut self, at: usize, keeps: bool) -> bool {
         let running = &mut self.running[at];
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
@@ -182,7 +182,7 @@ impl World {
         }
         if let Some(Kept { content, is_complete }) = kept {
             if is_complete {
-                assert!(tuples.is_empty(), "rows beside what stands for them");
+                assert!(tuples.is_empty(), "a cache hit must not also return rows");
                 tuples = content.tuples.borrow().clone().unwrap();
                 self.taken += 1;
             } else if running.fills {
@@ -203,7 +203,7 @@ impl World {
 }
 
 #[test]
-fn rows_that_come_to_an_emptied_chunk_are_in_it_for_the_next_scan() {
+fn rows_inserted_into_an_emptied_chunk_are_seen_by_the_next_scan() {
     let layout = Arc::new(users());
     let rows = (0..IDS).map(|id| (id, tuple(&layout, id, 1))).collect();
     let buckets = vec![BucketRange::new(1, BUCKETS)];
@@ -225,31 +225,31 @@ fn rows_that_come_to_an_emptied_chunk_are_in_it_for_the_next_scan() {
     while !world.read(0, true) {}
     world.finish(0);
     let count = world.chunks.count();
-    // The first chunk holds the first rows; all of them go.
+    // Delete all rows of the first chunk.
     in_order[..6].iter().for_each(|id| world.write(&Write::Delete(*id)));
     world.open(true);
     world.read(0, true);
-    // The scan has passed the place by now.
+    // The scan has already passed this row's position.
     world.write(&Write::Replace(in_order[0], 2));
     while !world.read(0, true) {}
     world.finish(0);
     world.open(true);
     while !world.read(0, true) {}
     world.finish(0);
-    // Gone again: the next scan finds that out, and the one after that has a chunk less.
+    // Delete it again: the next scan finds the chunk empty, and the one after that merges it.
     world.write(&Write::Delete(in_order[0]));
     for _ in 0..2 {
         world.open(true);
         while !world.read(0, true) {}
         world.finish(0);
     }
-    assert!(world.chunks.count() < count, "emptied chunks stay");
+    assert!(world.chunks.count() < count, "empty chunks were not merged");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
     #[test]
-    fn scans_by_chunks_see_their_moments(
+    fn cached_scans_see_their_read_views(
         rows in proptest::collection::btree_map(0..IDS, 0i64..12, 0..IDS as usize),
         steps in proptest::collection::vec(any_step(), 0..80),
         gap in 0..=BUCKETS,
@@ -283,7 +283,7 @@ proptest! {
             while !world.read(0, true) {}
             world.finish(0);
         }
-        // What is read twice without a write is there the second time.
+        // Without writes in between, the second scan is served entirely from the cache.
         for _ in 0..2 {
             world.taken = 0;
             world.open(true);

@@ -1,4 +1,4 @@
-//! The crate from outside, over a store in memory that stands in for box.
+//! Tests of the crate's public API, over an in-memory store that replaces box.
 
 mod answers;
 mod batch;

@@ -1,4 +1,5 @@
-//! Box in memory: spaces are lists of tuples, an index is a sort, a transaction is a copy.
+//! An in-memory replacement for box: a space is a list of tuples, an index is a sorted copy, and a transaction keeps a
+//! copy for rollback.
 
 use crud::batch::{Store, Tables};
 use crud::compare::{TupleOrder, compare, field_of};
@@ -145,9 +146,9 @@ pub struct MemoryStore<'a> {
     pub before: Option<Spaces>,
     pub fail_commit: bool,
     pub fail_settle: bool,
-    /// Too few members are in sync for writes that all of them have to have.
+    /// Simulates too few in-sync members for a replicated write.
     pub too_few: bool,
-    /// What the last commit waited for.
+    /// The durability of the last commit.
     pub committed: Rc<Cell<Option<Durability>>>,
 }
 
@@ -266,7 +267,7 @@ impl Store for MemoryStore<'_> {
         Ok(true)
     }
 
-    /// Knows '=' and '+' on integers, with fields counted from 1.
+    /// Supports only '=' and integer '+', with fields counted from 1.
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let Some(at) = self.position(space, key) else { return Ok(false) };
         let tuple = self.spaces.borrow().tuples[&space][at].clone();
@@ -296,13 +297,13 @@ impl Store for MemoryStore<'_> {
     }
 }
 
-/// Walks the tuples of one index.
+/// A cursor over the tuples of one index.
 pub struct MemoryWalk<'a> {
     layout: &'a Layout,
     fields: Vec<(usize, ColumnType)>,
     sorted: Vec<Vec<u8>>,
     rest: std::vec::IntoIter<Vec<u8>>,
-    /// How often `seek` and `next_into` were called.
+    /// The number of calls to `seek` and `next_into`.
     pub steps: usize,
 }
 

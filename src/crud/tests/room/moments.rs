@@ -1,4 +1,4 @@
-//! A scan gives the rows of its snapshot, whatever is written while it runs.
+//! Tests that a scan returns the rows of its read view despite concurrent writes.
 
 use crate::memory::{BUCKETS, MemoryWalk, USERS, int, pack, show, text, users};
 use crud::moment::{BYTES_MAX, Moment, MomentScan};
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A table that changes: rows by id, and the snapshot that is told.
+/// A changing table: its rows by id, and the read view that records the changes.
 struct Live {
     layout: Arc<Layout>,
     rows: BTreeMap<i64, Vec<u8>>,
@@ -70,11 +70,11 @@ impl Live {
     }
 }
 
-/// Walks the table as it is at each step; before each, one write happens.
+/// A cursor over the current rows that applies one write before each step.
 struct LiveWalk {
     live: Rc<RefCell<Live>>,
     index: u32,
-    /// What the walk goes on behind, as a key.
+    /// The seek arguments for the next step.
     from: (Direction, usize, Vec<u8>),
     writes: std::vec::IntoIter<Write>,
 }
@@ -152,7 +152,7 @@ fn bound(operator: Operator, column: usize, value: i64) -> Condition {
 
 proptest! {
     #[test]
-    fn a_scan_that_yields_sees_its_moment(
+    fn a_scan_that_yields_sees_its_read_view(
         rows in proptest::collection::btree_map(0i64..12, 0i64..12, 0..12),
         before in proptest::collection::vec(any_write(), 0..6),
         during in proptest::collection::vec(any_write(), 0..40),
@@ -185,7 +185,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_of_several_keys_sees_its_moment(
+    fn a_scan_of_several_keys_sees_its_read_view(
         rows in proptest::collection::btree_map(0i64..12, 0i64..6, 0..12),
         before in proptest::collection::vec(any_write(), 0..6),
         during in proptest::collection::vec(any_write(), 0..40),
@@ -216,7 +216,8 @@ fn writes_between_slices_are_not_seen_and_two_scans_agree() {
     };
     let before = expected(&live.borrow());
     for (descending, step) in [(false, 0), (true, 1)] {
-        // Tarantool's walk goes on behind the last tuple; what was written behind it is not met, what lies ahead is.
+        // Tarantool's iterator resumes after the last tuple: it misses writes before that position and sees those after
+        // it.
         let rows: Vec<Vec<u8>> = live.borrow().rows.values().cloned().collect();
         let layout = Arc::clone(&live.borrow().layout);
         let mut walk = MemoryWalk::new(&layout, 0, &rows);
@@ -230,17 +231,17 @@ fn writes_between_slices_are_not_seen_and_two_scans_agree() {
                 live.borrow_mut().write(&Write::Replace(ROWS + id + round, 5));
             }
         });
-        assert!(found.unwrap() == before, "the scan differs from its moment");
+        assert!(found.unwrap() == before, "the scan differs from its read view");
     }
     assert!(expected(&live.borrow()) != before);
 }
 
 #[test]
-fn a_moment_that_would_remember_too_much_is_lost() {
+fn a_read_view_over_its_memory_limit_is_invalidated() {
     let live = Live::new((0..10).map(|id| (id, id)));
     let mut scan = live.borrow().scan(live.borrow().request(0, false), false);
     let layout = users();
-    // A row takes some hundred bytes to remember.
+    // Recording a row takes about a hundred bytes.
     for id in 0..BYTES_MAX as i64 / 80 {
         live.borrow_mut().write(&Write::Replace(id, 1));
     }

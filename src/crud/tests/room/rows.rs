@@ -1,4 +1,4 @@
-//! Rows, objects and keys become tuples that box takes, or a sentence that says why not.
+//! Tests the conversion of rows, objects and keys to tuples, and its error messages.
 
 use crate::memory::{BUCKETS, colors, column, int, pack, show, table, text, user, user_key, users};
 use crud::row::bucket_of_stored;
@@ -27,7 +27,7 @@ fn object(layout: &Layout, entries: &[(&str, Value)]) -> Result<Vec<u8>> {
 
 proptest! {
     #[test]
-    fn a_row_and_its_key_meet_in_one_bucket(id in any::<i64>(), bucket_count in prop_oneof![Just(1u32), Just(3000), Just(65_536), Just(1 << 24)]) {
+    fn a_row_and_its_key_hash_to_the_same_bucket(id in any::<i64>(), bucket_count in prop_oneof![Just(1u32), Just(3000), Just(65_536), Just(1 << 24)]) {
         let layout = users();
         let writer = RowWriter::new(&layout, bucket_count);
         let (mut tuple, mut key) = (b"head".to_vec(), Vec::new());
@@ -52,7 +52,7 @@ proptest! {
 }
 
 #[test]
-fn a_number_is_one_key_however_written() {
+fn equal_numbers_of_different_types_hash_to_the_same_bucket() {
     let layout = users();
     let decimal = Value::Decimal("7.00".parse().unwrap());
     let forms = [int(7), Value::Double(7.0), decimal];
@@ -100,7 +100,7 @@ fn maps_become_json() {
 }
 
 #[test]
-fn columns_left_out_are_null() {
+fn omitted_columns_are_null() {
     let layout = users();
     assert_eq!(row(&layout, &[int(1)]).unwrap().1, user_null(1));
     assert_eq!(object(&layout, &[("id", int(1))]).unwrap(), user_null(1));
@@ -120,7 +120,7 @@ fn a_global_row_is_stored_as_it_is() {
 }
 
 #[test]
-fn bad_rows_say_what_is_wrong() {
+fn invalid_rows_get_descriptive_errors() {
     let layout = users();
     let refuse = |values: &[Value]| {
         let error = row(&layout, values).unwrap_err();
@@ -132,7 +132,7 @@ fn bad_rows_say_what_is_wrong() {
         refuse(&[int(1), text("a"), int(1), int(1)]),
         says(Code::Argument, "table \"users\" has 3 columns, the row has 4 values")
     );
-    assert_eq!(refuse(&[Value::Null]), says(Code::NullViolation, "column \"id\" of table \"users\" can not be null"));
+    assert_eq!(refuse(&[Value::Null]), says(Code::NullViolation, "column \"id\" of table \"users\" cannot be null"));
     assert_eq!(
         refuse(&[int(1), text("much too long")]),
         says(Code::ValueOutOfRange, "column \"name\": a value of 13 characters is too long for varchar(8)")
@@ -142,7 +142,7 @@ fn bad_rows_say_what_is_wrong() {
 }
 
 #[test]
-fn bad_objects_and_keys_say_what_is_wrong() {
+fn invalid_objects_and_keys_get_descriptive_errors() {
     let layout = users();
     let error = object(&layout, &[("id", int(1)), ("nam", text("a"))]).unwrap_err();
     assert_eq!((error.code, error.hint.as_deref()), (Code::NoSuchColumn, Some("did you mean \"name\"?")));
@@ -161,7 +161,7 @@ fn bad_objects_and_keys_say_what_is_wrong() {
 }
 
 #[test]
-fn an_index_has_no_nan() {
+fn nan_is_rejected_in_indexed_columns() {
     let mut measures = table(vec![column("at", ColumnType::Double, false), column("value", ColumnType::Double, true)]);
     let layout = Layout::new(Arc::new(measures.clone()));
     let writer = RowWriter::new(&layout, BUCKETS);

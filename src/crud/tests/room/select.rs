@@ -1,4 +1,4 @@
-//! Conditions find the rows that a plain filter and sort would find, page by page.
+//! Tests that selections find the same rows as a plain filter and sort, also page by page.
 
 use crate::memory::{BUCKETS, MemoryWalk, column, int, pack, show, text, user, users};
 use crud::conditions::read_index;
@@ -59,7 +59,7 @@ fn any_condition() -> impl Strategy<Value = Sent> {
     (operator, column).prop_map(|(operator, (name, value))| (operator, name, value))
 }
 
-/// Whole numbers, those beside them, and some that no column here can hold.
+/// Generates integers, fractions between them, and numbers that no column here can hold.
 fn number(range: std::ops::Range<i64>) -> impl Strategy<Value = Value> {
     prop_oneof![
         4 => range.clone().prop_map(int),
@@ -112,7 +112,7 @@ fn shown(tuples: &[Vec<u8>]) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn a_selection_is_a_filter_and_a_sort(
+    fn a_selection_matches_a_plain_filter_and_sort(
         ages in proptest::collection::btree_map(0i64..20, proptest::option::of(0i64..6), 0..20),
         conditions in proptest::collection::vec(any_condition(), 0..4),
         page_rows in 1usize..6,
@@ -131,7 +131,7 @@ proptest! {
         expected.sort_by(|a, b| order.compare(a, b));
         prop_assert_eq!(shown(&select(&layout, &selection, &tuples)), shown(&expected));
 
-        // The same rows come page by page, each begun behind the last row of the one before.
+        // Pagination returns the same rows; each page starts after the last row of the previous one.
         selection.rows_max = Some(page_rows);
         let mut pages: Vec<Vec<u8>> = Vec::new();
         loop {
@@ -172,7 +172,7 @@ fn the_first_indexed_condition_picks_the_index_and_the_order() {
 }
 
 #[test]
-fn a_page_does_not_read_the_table() {
+fn a_page_does_not_read_the_whole_table() {
     let layout = users();
     let tuples: Vec<Vec<u8>> = (0..3000).map(|id| user(id, "a", int(1))).collect();
     let mut selection = selection(&layout, &[(">=", "id", int(1000))]).unwrap();
@@ -184,7 +184,7 @@ fn a_page_does_not_read_the_table() {
 }
 
 #[test]
-fn a_whole_sharding_key_names_one_bucket() {
+fn equality_on_the_whole_sharding_key_selects_one_bucket() {
     let layout = users();
     let writer = RowWriter::new(&layout, BUCKETS);
     let bucket = |conditions: &[Sent]| selection(&layout, conditions).unwrap().single_bucket(&writer).unwrap();
@@ -196,7 +196,7 @@ fn a_whole_sharding_key_names_one_bucket() {
 }
 
 #[test]
-fn a_row_can_be_continued_in_every_form() {
+fn after_accepts_whole_rows_projected_rows_and_maps() {
     let layout = users();
     let writer = RowWriter::new(&layout, BUCKETS);
     let by_age = selection(&layout, &[(">", "age", int(0))]).unwrap();
@@ -225,7 +225,7 @@ fn a_row_can_be_continued_in_every_form() {
     let lacking = "`after` lacks column \"age\", by which the rows are ordered";
     assert_eq!(refuse(&object(&[("id", int(5))]), all), lacking);
     assert_eq!(refuse(&pack(&[int(5), text("a")]), &[0, 1]), lacking);
-    let inexact = "`after` is no row of the table: column \"id\" can not hold its value";
+    let inexact = "`after` is not a row of the table: column \"id\" cannot hold its value";
     assert_eq!(refuse(&pack(&[Value::Double(4.6), text("a"), int(3)]), all), inexact);
 }
 
@@ -241,7 +241,7 @@ fn a_condition_without_a_value_only_orders() {
 }
 
 #[test]
-fn values_behind_one_that_no_column_holds_decide_nothing() {
+fn values_after_an_inexact_key_part_are_ignored() {
     let mut table = crate::memory::table(vec![
         column("id", ColumnType::Integer, false),
         column("a", ColumnType::Integer, true),
@@ -256,11 +256,11 @@ fn values_behind_one_that_no_column_holds_decide_nothing() {
     assert_eq!((found.operator, found.columns, found.values), (Operator::LessOrEqual, vec![1], vec![vec![3]]));
     assert_eq!(read(&layout, &[pair("==")]), Ok(None));
     let null = ("<=", "id", Value::Null);
-    assert_eq!(read(&layout, &[null]), Ok(None), "the column holds none");
+    assert_eq!(read(&layout, &[null]), Ok(None), "the column is NOT NULL");
 }
 
 #[test]
-fn an_index_has_a_name_and_a_number() {
+fn an_index_is_found_by_name_or_number() {
     let layout = users();
     let index = |value: Value| {
         let mut bytes = Vec::new();
@@ -273,7 +273,7 @@ fn an_index_has_a_name_and_a_number() {
 }
 
 #[test]
-fn bad_conditions_say_what_is_wrong() {
+fn invalid_conditions_get_descriptive_errors() {
     let layout = users();
     let refuse = |condition: Sent| selection(&layout, &[condition]).unwrap_err();
     assert_eq!(refuse(("~", "id", int(1))).code, Code::Argument);

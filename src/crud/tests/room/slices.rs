@@ -1,4 +1,4 @@
-//! A scan gives the tuples of its buckets and bounds, in the index's order, slice by slice.
+//! Tests that a sliced scan returns the tuples within its buckets and bounds, in index order.
 
 use crate::memory::{BUCKETS, MemoryWalk, int, show, user, users};
 use crud::Layout;
@@ -59,7 +59,7 @@ fn ranges() -> impl Strategy<Value = Vec<BucketRange>> {
 
 proptest! {
     #[test]
-    fn a_scan_is_a_filter_in_the_order_of_the_index(
+    fn a_scan_returns_the_matching_rows_in_index_order(
         ages in proptest::collection::btree_map(0i64..12, proptest::option::of(0i64..12), 0..12),
         lower in any_bound([Operator::Greater, Operator::GreaterOrEqual]),
         upper in any_bound([Operator::Less, Operator::LessOrEqual]),
@@ -90,7 +90,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_of_several_keys_gives_the_rows_of_each_in_the_order_of_the_index(
+    fn a_scan_of_several_keys_returns_their_rows_in_index_order(
         ages in proptest::collection::btree_map(0i64..12, proptest::option::of(0i64..6), 0..12),
         keys in proptest::collection::btree_set(-1i64..13, 2..8),
         buckets in ranges(),
@@ -129,7 +129,7 @@ pub fn keys_of(index: u32, keys: &BTreeSet<i64>) -> Vec<SliceRange> {
 }
 
 #[test]
-fn nothing_is_read_of_no_range() {
+fn a_scan_without_ranges_returns_nothing() {
     let tuples = [user(1, "a", Value::Null)];
     let buckets = vec![BucketRange::new(1, BUCKETS)];
     let request = SliceRequest {

@@ -1,5 +1,5 @@
-//! Definitions that ask for more than box does: CHECK, NOT NULL that came later, columns that came later; and operations
-//! that stand or fall together.
+//! Tests the rules that box does not enforce (CHECK, NOT NULL added later, columns added later), and atomic
+//! transactions.
 
 use crate::memory::{
     MemoryStore, Spaces, TwoTables, USERS, colors, guard, int, pack, show, text, user, user_key, users,
@@ -13,7 +13,7 @@ use model::{Check, Code, Column, ColumnType, Program, Table, Value};
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// `users` with a CHECK (age > 0) and a column `city` that came later, with a default.
+/// `users` with a CHECK (age > 0) and a column `city` that was added later, with a default.
 fn strict() -> TwoTables {
     let mut table = (*users().table).clone();
     let steps = vec![Step::Column(2), Step::Constant(int(0)), Step::Compare(Comparison::Greater)];
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// What was stored before the column came.
+    /// Stores a tuple directly, as if it was written before the column was added.
     fn put(&self, tuple: Vec<u8>) {
         self.spaces.borrow_mut().tuples.entry(USERS).or_default().push(tuple);
     }
@@ -98,7 +98,7 @@ fn an_older_row_is_read_with_the_default_and_completed_by_an_update() {
 }
 
 #[test]
-fn no_way_leads_past_a_check() {
+fn every_kind_of_write_enforces_check_constraints() {
     let world = World::new();
     world.put(user(1, "ann", int(3)));
     let bad = user(2, "bob", int(-1));
@@ -122,12 +122,12 @@ fn no_way_leads_past_a_check() {
         Err(Code::NullViolation)
     );
     assert_eq!(world.stored().len(), 1);
-    // Unknown is not false.
+    // A CHECK that evaluates to NULL passes.
     world.run(&op(Verb::Insert, &[&user(3, "cid", Value::Null)])).unwrap();
 }
 
 #[test]
-fn a_write_for_a_later_definition_waits_until_it_is_here() {
+fn a_write_for_a_newer_table_definition_is_refused() {
     let world = World::new();
     world.put(user(1, "ann", int(3)));
     // A router that knows that the constraint was dropped, and the column with it.
@@ -146,14 +146,14 @@ fn a_write_for_a_later_definition_waits_until_it_is_here() {
         assert_eq!(world.run(&operation), Err(Code::SchemaChanged), "{operation:?}");
     }
     assert_eq!(world.stored(), ["1 'ann' 3"]);
-    // What is read is what is there; and an older definition is no hindrance.
+    // Reads for a newer definition are allowed, and so are writes for an older one.
     assert!(world.run(&op_of(&later, Verb::Get, &[&user_key(1)])).is_ok());
     let earlier = Table { version: 0, ..later };
     world.run(&op_of(&earlier, Verb::Replace, &[&user(2, "bob", int(1))])).unwrap();
 }
 
 #[test]
-fn operations_of_a_transaction_see_one_another_and_fall_together() {
+fn operations_of_a_transaction_see_one_another_and_roll_back_together() {
     let world = World::new();
     let (insert, get) = (op(Verb::Insert, &[&user(1, "ann", int(3))]), op(Verb::Get, &[&user_key(1)]));
     let update = op(Verb::Update, &[&user_key(1), &operations("+", 4, int(1))]);
@@ -161,7 +161,7 @@ fn operations_of_a_transaction_see_one_another_and_fall_together() {
     let mut answers = Reader::new(&answer);
     assert_eq!(answers.array_len().unwrap(), 4);
     let lens: Vec<usize> = (0..4).map(|_| Reader::new(answers.raw().unwrap()).array_len().unwrap()).collect();
-    assert_eq!(lens, [0, 0, 1, 1], "the row is there for those behind the insert");
+    assert_eq!(lens, [0, 0, 1, 1], "operations after the insert see the row");
     let fall = op(Verb::Update, &[&user_key(1), &operations("+", 4, int(-9))]);
     assert_eq!(world.run(&transaction(&[update.clone(), fall])), Err(Code::CheckViolation));
     let inner = transaction(std::slice::from_ref(&get));

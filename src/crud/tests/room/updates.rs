@@ -1,4 +1,4 @@
-//! Update operations on columns become Tarantool's on fields.
+//! Tests the translation of update operations on columns into Tarantool's operations on fields.
 
 use crate::memory::{colors, column, int, table, text, user, users};
 use crud::Layout;
@@ -25,7 +25,7 @@ fn translated(layout: &Layout, list: &[&[Value]]) -> Result<(String, bool)> {
 }
 
 #[test]
-fn fields_count_from_one_behind_the_bucket() {
+fn field_numbers_start_at_one_and_include_the_bucket() {
     let layout = users();
     let done = translated(&layout, &[&[text("="), text("name"), text("b")], &[text("+"), int(3), int(1)]]).unwrap();
     assert_eq!(done, ("[['=', 3, 'b'], ['+', 4, 1]]".into(), true));
@@ -36,7 +36,7 @@ fn fields_count_from_one_behind_the_bucket() {
 }
 
 #[test]
-fn what_does_not_apply_is_refused() {
+fn invalid_operations_are_rejected() {
     let layout = users();
     let code = |operation: &[Value]| translated(&layout, &[operation]).unwrap_err().code;
     assert_eq!(code(&[text("="), text("id"), int(1)]), Code::Argument);
@@ -55,7 +55,7 @@ fn what_does_not_apply_is_refused() {
 }
 
 #[test]
-fn a_row_that_the_host_computed_is_held_to_its_columns() {
+fn a_row_computed_by_tarantool_is_checked_against_its_column_types() {
     let layout = users();
     assert_eq!(check_tuple(&layout, &user(1, "a", int(5))), Ok(None));
     let mut grown = user(1, "a", Value::Null);
@@ -69,7 +69,7 @@ fn a_row_that_the_host_computed_is_held_to_its_columns() {
 }
 
 #[test]
-fn what_the_host_computed_is_brought_to_the_form_of_its_column() {
+fn values_computed_by_tarantool_are_rounded_to_their_column_types() {
     let decimal = |text: &str| Value::Decimal(text.parse().unwrap());
     let money = ColumnType::Decimal { precision: 6, scale: 2 };
     let columns = vec![

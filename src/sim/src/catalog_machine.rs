@@ -1,5 +1,5 @@
-//! The catalog as a replicated state: operations that mostly make sense in the state that the proposer sees, from a small
-//! world, so that they meet, conflict and depend on one another.
+//! The catalog as a replicated state machine. It generates operations that are mostly valid in the proposer's state,
+//! over a small set of names, so that they often conflict and depend on one another.
 
 use crate::machine::Machine;
 use catalog::{Entry, Guard, InstanceState, Newcomer, Op, State, TierSpec};
@@ -27,7 +27,7 @@ impl Machine for Catalog {
             Some(_) => self.op(rng, id),
         };
         let guard = if rng.chance(1, 4) { Guard::Catalog(self.state.version) } else { Guard::None };
-        // Nothing that is made here fails to encode; if it did, every instance would find the same bytes meaningless.
+        // Encoding cannot fail here. If it did, every instance would ignore the same undecodable bytes.
         Entry::guarded(op, guard).to_bytes().unwrap_or_else(|_| b"unencodable".to_vec())
     }
 
@@ -216,9 +216,9 @@ pub fn table(name: &str, is_global: bool) -> Table {
 mod tests {
     use super::*;
 
-    /// Commands that are all refused would prove nothing.
+    /// Guards against a generator whose commands are all rejected, which would test nothing.
     #[test]
-    fn most_parts_of_the_catalog_come_to_life() {
+    fn generated_commands_exercise_most_of_the_catalog() {
         let (mut machine, mut rng) = (Catalog::default(), Rng::new(1));
         let (mut tables, mut moves, mut masters) = (0, 0, BTreeSet::new());
         for index in 1..=3000 {

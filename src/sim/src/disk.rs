@@ -1,5 +1,5 @@
-//! A simulated disk: transactions become durable one after the other, some time after they were written; a crash leaves
-//! a prefix of them.
+//! A simulated disk. Transactions become durable in order, some time after they are written, and a crash keeps a prefix
+//! of them.
 
 use crate::machine::Machine;
 use consensus::{LogRow, Persist, StateKey};
@@ -7,7 +7,7 @@ use model::msgpack::{self, Reader};
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One transaction: what a `Ready` wants on disk, and its effects on the replicated state.
+/// One transaction: the data that a `Ready` persists, and its effects on the replicated state.
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {
     pub persist: Persist,
@@ -17,13 +17,13 @@ pub struct Transaction {
     pub commands: Vec<(u64, Vec<u8>)>,
 }
 
-/// What survives a crash.
+/// The durable contents of a disk, which survive a crash.
 #[derive(Clone, Debug, Default)]
 pub struct Image<M> {
     pub rows: BTreeMap<u64, LogRow>,
     pub state: BTreeMap<StateKey, Vec<u8>>,
     pub machine: M,
-    /// How many commands the machine has applied.
+    /// The number of commands that the state machine has applied.
     pub version: u64,
 }
 
@@ -42,7 +42,7 @@ impl<M: Machine> Image<M> {
         }
         for row in &persist.entries {
             if self.rows.insert(row.index, row.clone()).is_some() {
-                return Err(format!("row {} of the log is written over", row.index));
+                return Err(format!("row {} of the log is overwritten", row.index));
             }
         }
         self.state.extend(persist.state.iter().cloned());
@@ -55,8 +55,7 @@ impl<M: Machine> Image<M> {
 }
 
 impl<M> Image<M> {
-    /// For a defect: changes the stored hard state (term, vote, commit, behind six bytes of head) as if no vote had been
-    /// cast in its term.
+    /// Injects a defect: clears the vote in the stored hard state (a six-byte header, then term, vote and commit).
     pub fn forget_vote(&mut self) {
         let Some(record) = self.state.get_mut(&StateKey::HardState) else { return };
         let (head, payload) = record.split_at(6);
@@ -69,19 +68,20 @@ impl<M> Image<M> {
     }
 }
 
-/// The durable image and what is on its way to it.
+/// The durable image and the writes that are not synced yet.
 #[derive(Clone, Debug, Default)]
 pub struct Disk<M> {
     pub image: Image<M>,
     unsynced: VecDeque<Transaction>,
-    /// When the last transaction written will be durable.
+    /// The time at which the last written transaction becomes durable.
     busy_until_us: u64,
-    /// A disk that lies: a crash also takes some of what it had reported durable. None on an honest one.
+    /// For a faulty disk, the older image that a crash reverts to, losing writes that were reported durable. Otherwise
+    /// None.
     pub older: Option<Box<Image<M>>>,
     synced: u64,
 }
 
-/// How many transactions a lying disk goes back at most.
+/// Maximum number of synced transactions that a faulty disk loses.
 const LIE_TRANSACTIONS: u64 = 20;
 
 impl<M: Machine> Disk<M> {
@@ -92,10 +92,10 @@ impl<M: Machine> Disk<M> {
         self.busy_until_us
     }
 
-    /// The oldest write becomes durable.
+    /// Makes the oldest write durable.
     pub fn sync(&mut self) -> Result<(), String> {
         let Some(transaction) = self.unsynced.pop_front() else {
-            return Err("the disk finished what nobody wrote".into());
+            return Err("the disk synced with no write pending".into());
         };
         self.synced += 1;
         if let Some(older) = self.older.as_mut().filter(|_| self.synced.is_multiple_of(LIE_TRANSACTIONS)) {
@@ -108,8 +108,7 @@ impl<M: Machine> Disk<M> {
         self.unsynced.len() as u64
     }
 
-    /// The process dies: the first `survivors` of the writes that were not waited for are durable all the same, the
-    /// rest never was.
+    /// Simulates a crash: the first `survivors` unsynced writes become durable, and the rest are lost.
     pub fn crash(&mut self, survivors: u64, now_us: u64) -> Result<(), String> {
         for _ in 0..survivors.min(self.unsynced()) {
             self.sync()?;
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_leaves_what_was_synced_and_a_prefix_of_the_rest() {
+    fn a_crash_keeps_synced_writes_and_a_prefix_of_the_rest() {
         let mut disk = Disk::<Registers>::default();
         assert_eq!(disk.write(transaction(b"a"), 100, 10), 110);
         assert_eq!(disk.write(transaction(b"b"), 105, 1), 110, "never before an earlier one");

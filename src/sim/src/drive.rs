@@ -1,4 +1,4 @@
-//! What a driver of the `consensus` crate does, as the module does it in a fiber: carry out each `Ready`, and report.
+//! Drives a `consensus` node as the module's Raft fiber does: processes each `Ready` and reports back to the node.
 
 use crate::disk::Transaction;
 use crate::instance::{Instance, Process, Syncing};
@@ -10,7 +10,7 @@ use consensus::{Committed, Outgoing, Payload, Ready, Role, Snapshot, describe};
 use model::{Code, RaftId};
 
 impl<M: Machine> World<M> {
-    /// Carries out all that the instance's node wants done now.
+    /// Processes all pending `Ready`s of the instance's node.
     pub fn drive(&mut self, raft_id: RaftId) -> Verdict {
         loop {
             let Some(process) = self.process(raft_id) else { return Ok(()) };
@@ -44,9 +44,9 @@ impl<M: Machine> World<M> {
         Ok(())
     }
 
-    /// Tells the invariants what the node believes.
+    /// Reports the node's leadership and commit index to the invariants.
     fn observe(&mut self, raft_id: RaftId, ready: &Ready) -> Verdict {
-        // Only a leader's messages leave before the disk has what they say.
+        // Only a leader sends messages before their contents are durable.
         if !ready.messages.is_empty() {
             let term = self.process(raft_id).map_or(0, |process| process.node.term());
             self.leads(raft_id, term)?;
@@ -65,14 +65,14 @@ impl<M: Machine> World<M> {
         Ok(())
     }
 
-    /// The instance leads, and others may know.
+    /// Records that the instance leads in this term, and that other instances may know it.
     fn leads(&mut self, raft_id: RaftId, term: u64) -> Verdict {
         let start = self.instances.get(&raft_id).map_or(0, |instance| instance.starts);
         self.invariants.one_leader.leads(raft_id, start, term)
     }
 
     fn load(&mut self, raft_id: RaftId, snapshot: Snapshot) -> Result<(Vec<u8>, u64), String> {
-        let (version, bytes) = snapshot.data.split_first_chunk().ok_or("a snapshot is cut short")?;
+        let (version, bytes) = snapshot.data.split_first_chunk().ok_or("a snapshot is truncated")?;
         let version = u64::from_be_bytes(*version);
         let machine = M::load(bytes)?;
         let index = snapshot.position.index;
@@ -83,7 +83,7 @@ impl<M: Machine> World<M> {
         if let Some(process) = self.process(raft_id) {
             process.machine = machine;
             process.version = version;
-            // What became of writes that the snapshot covers is not known.
+            // The outcome of the writes that the snapshot covers is unknown.
             process.writes = process.writes.split_off(&(index + 1));
         }
         Ok((bytes, version))
@@ -104,9 +104,9 @@ impl<M: Machine> World<M> {
         self.invariants.agreement.applies(raft_id, entry.position, process.machine.digest())?;
         let Some(write) = process.writes.remove(&entry.position.index) else { return Ok(()) };
         if write.term == entry.position.term {
-            let place = process.version - 1;
-            self.invariants.linearizable.writes(write.floor, place)?;
-            self.invariants.durability.acknowledges(place);
+            let ordinal = process.version - 1;
+            self.invariants.linearizable.writes(write.floor, ordinal)?;
+            self.invariants.durability.acknowledges(ordinal);
             self.report.writes += 1;
             self.is_probe_done |= self.probe == Some(write.id);
         }
@@ -118,13 +118,13 @@ impl<M: Machine> World<M> {
             return Ok(());
         };
         let Some(floor) = process.reads.remove(&context) else {
-            return Err(format!("{raft_id} answers read {context}, which nobody asked"));
+            return Err(format!("{raft_id} completes read {context}, which was never requested"));
         };
         self.report.reads += 1;
         self.invariants.linearizable.reads(floor, process.version)
     }
 
-    /// What needs no disk still waits for what was written before.
+    /// Queues the disk write of a `Ready`. One with nothing to write still waits for earlier writes.
     fn write(&mut self, raft_id: RaftId, ready: Ready, transaction: Transaction, has_writes: bool) {
         let factor = if self.rng.chance(self.scenario.disk_stall_permille, 1000) { 20 } else { 1 };
         let latency_us = self.rng.range(10, self.scenario.disk_latency_max_us) * factor * u64::from(has_writes);
@@ -143,7 +143,7 @@ impl<M: Machine> World<M> {
         self.schedule(durable_us, Event::Synced { raft_id, start });
     }
 
-    /// The oldest write of the instance is durable.
+    /// Handles the completion of the instance's oldest disk write.
     pub fn synced(&mut self, raft_id: RaftId) -> Verdict {
         let Some(instance) = self.instances.get_mut(&raft_id) else { return Ok(()) };
         instance.disk.sync()?;
@@ -182,7 +182,7 @@ impl<M: Machine> World<M> {
         }
     }
 
-    /// A transport may know that a message was lost, and may not.
+    /// Notifies the sender that a message was lost. A real transport does this only sometimes.
     fn report_loss(&mut self, from: RaftId, message: &Outgoing) {
         let event = match message.is_snapshot {
             true => Event::SnapshotFate { raft_id: from, to: message.to, is_sent: false },
@@ -191,7 +191,7 @@ impl<M: Machine> World<M> {
         self.schedule(self.now_us + 1000, event);
     }
 
-    /// A message arrives at the process that runs there now.
+    /// Delivers a message to the process that currently runs at its destination.
     pub fn deliver(&mut self, from: RaftId, message: Outgoing) -> Verdict {
         let to = message.to;
         self.trace.note(self.now_us, to, &message.bytes);
@@ -202,7 +202,7 @@ impl<M: Machine> World<M> {
         let Some(process) = self.process(to) else { return Ok(()) };
         match process.node.step(&message.bytes) {
             Ok(()) => self.drive(to),
-            // A read that reaches a node after it ceased to lead is asked again.
+            // A read that reaches a former leader is retried.
             Err(error) if error.message.ends_with("it is a read for the leader") => Ok(()),
             Err(error) if error.code == Code::Corrupted => Err(format!("durability: {to}: {error}")),
             Err(error) => Err(format!("{to} refuses {}: {error}", describe(&message.bytes))),

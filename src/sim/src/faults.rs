@@ -1,4 +1,4 @@
-//! What goes wrong in the first phase of a run.
+//! Fault injection for the first phase of a run: crashes, partitions, freezes and forced elections.
 
 use crate::disk::Disk;
 use crate::invariants::Verdict;
@@ -9,7 +9,7 @@ use crate::world::{Event, World};
 use model::RaftId;
 
 impl<M: Machine> World<M> {
-    /// One thing goes wrong, or something that went wrong is over.
+    /// Injects one random fault, or ends an earlier one.
     pub fn fault(&mut self) -> Verdict {
         let ids: Vec<RaftId> = self.instances.keys().copied().collect();
         let Some(raft_id) = self.rng.pick(&ids).copied() else { return Ok(()) };
@@ -32,12 +32,12 @@ impl<M: Machine> World<M> {
                 Ok(())
             }
             12..=13 => {
-                self.trace.say(self.now_us, || format!("nothing gets from {raft_id} to {other}"));
+                self.trace.say(self.now_us, || format!("the link from {raft_id} to {other} is cut"));
                 self.network.cut(raft_id, other);
                 Ok(())
             }
             14..=17 => {
-                self.trace.say(self.now_us, || "the links are whole".to_owned());
+                self.trace.say(self.now_us, || "all links are restored".to_owned());
                 self.network.heal();
                 Ok(())
             }
@@ -54,7 +54,7 @@ impl<M: Machine> World<M> {
             }
             21..=22 => {
                 if let Some(process) = self.leader().and_then(|leader| self.process(leader)) {
-                    // The other may well be no voter, or the leader itself.
+                    // An error is expected when the target is not a voter, or is the leader itself.
                     let _ = process.node.transfer_leader(other);
                 }
                 self.leader().map_or(Ok(()), |leader| self.drive(leader))
@@ -68,13 +68,13 @@ impl<M: Machine> World<M> {
 
     fn campaign(&mut self, raft_id: RaftId) -> Verdict {
         if let Some(process) = self.process(raft_id) {
-            // The node may have no vote.
+            // An error is expected when the node is not a voter.
             let _ = process.node.campaign();
         }
         self.drive(raft_id)
     }
 
-    /// The process is gone, with what its disk had not finished.
+    /// Kills the process, loses some of its unsynced writes, and schedules a restart.
     fn crash(&mut self, raft_id: RaftId) -> Verdict {
         let now_us = self.now_us;
         let restart_us = now_us + if self.rng.chance(1, 3) { 1000 } else { self.rng.range(50_000, 4_000_000) };
@@ -93,7 +93,7 @@ impl<M: Machine> World<M> {
         Ok(())
     }
 
-    /// A process starts on what is left.
+    /// Starts a process from the contents of its disk.
     pub fn start(&mut self, raft_id: RaftId) -> Verdict {
         let seed = self.rng.draw();
         let defect = self.options.defect;
@@ -124,7 +124,7 @@ impl<M: Machine> World<M> {
         Ok(())
     }
 
-    /// The faults are over: everything runs, all instances hear one another, and the disks are quick.
+    /// Ends the faults: starts all processes, restores all links and makes the disks fast.
     pub fn heal(&mut self) -> Verdict {
         self.network.heal();
         self.network.quality = Quality::GOOD;

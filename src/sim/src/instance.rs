@@ -1,4 +1,4 @@
-//! One instance: a disk that survives, and a process that may run on it.
+//! A simulated instance: a disk that survives crashes, and at most one running process.
 
 use crate::disk::{Disk, Image};
 use crate::machine::Machine;
@@ -12,27 +12,27 @@ pub struct Instance<M> {
     pub raft_id: RaftId,
     pub disk: Disk<M>,
     pub process: Option<Process<M>>,
-    /// How often the instance was started: events for an earlier process are void.
+    /// The number of process starts. Events for an earlier process are ignored.
     pub starts: u64,
-    /// Until when the process does nothing, as if the machine had stopped it.
+    /// The time until which the process is paused, as by SIGSTOP.
     pub frozen_until_us: u64,
-    /// How long its ticks are: clocks differ.
+    /// The length of a Raft tick, which differs between instances.
     pub tick_us: u64,
 }
 
-/// A process: all that is gone with a crash.
+/// The in-memory state of an instance, which a crash loses.
 pub struct Process<M> {
     pub node: Node,
     pub machine: M,
-    /// How many commands the machine has applied.
+    /// The number of commands that the state machine has applied.
     pub version: u64,
-    /// Up to where the invariants were told what is committed.
+    /// The highest commit index reported to the invariants.
     pub commit_seen: u64,
     /// Writes proposed here, by index.
     pub writes: BTreeMap<u64, Write>,
-    /// Reads asked here: context -> the length of the history when they were called.
+    /// Pending reads: context -> the length of the history when the read began.
     pub reads: BTreeMap<u64, u64>,
-    /// What to do when the oldest write to the disk is durable.
+    /// The remaining work of each unsynced disk write, oldest first.
     pub syncing: VecDeque<Syncing>,
 }
 
@@ -48,7 +48,7 @@ pub struct Syncing {
     pub number: u64,
     pub messages: Vec<Outgoing>,
     pub is_snapshot_wanted: bool,
-    /// The term that the node came to lead in.
+    /// The term in which the node became the leader, if it did.
     pub leads: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ impl<M: Machine> Instance<M> {
         Self { raft_id, disk: Disk::default(), process: None, starts: 0, frozen_until_us: 0, tick_us }
     }
 
-    /// Starts a process on what the disk holds.
+    /// Starts a process from the contents of the disk.
     pub fn start(&mut self, scenario: &Scenario, seed: u64) -> Result<(), String> {
         let image: &Image<M> = &self.disk.image;
         let log = Log::restore(image.rows.values().cloned(), image.state.clone()).map_err(|error| error.to_string())?;

@@ -1,10 +1,10 @@
 //! The simulator: a cluster in one thread, on a simulated clock, network and disks, from one seed.
 //!
-//! In goes a seed; out comes a report, or the first promise that was broken. A run has two phases. In the first everything
-//! goes wrong that can: messages are lost, late, doubled and out of order, links are cut one way or both, processes crash,
-//! lose what their disk had not finished, freeze and come back, members come and go. The invariants are checked at every
-//! step. In the second the faults stop, and the cluster must recover within a bounded time. The same seed is the same run,
-//! to the byte, so a failure is replayed with its trace.
+//! A run takes a seed and returns a report, or the first invariant violation. It has two phases. The first injects
+//! faults: messages are lost, delayed, duplicated and reordered; links are cut in one or both directions; processes
+//! crash, lose unsynced writes, freeze and restart; members join and leave. The invariants are checked at every step.
+//! In the second phase the faults stop, and the cluster must recover within a bounded time. Runs are fully
+//! deterministic, so a failing seed can be replayed with a trace.
 
 mod catalog_machine;
 pub mod cluster;

@@ -1,23 +1,23 @@
-//! What is replicated: any deterministic state that applies commands in order.
+//! The replicated state machine: any deterministic state that applies commands in order.
 
 use consensus::Rng;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A replicated state. Equal commands in equal order must give equal digests, on every instance and after every restart.
 pub trait Machine: Clone + Default {
-    /// Some command that a client might send in this state; `id` is unique in the run.
+    /// Generates a command that a client might send in this state; `id` is unique in the run.
     fn command(&self, rng: &mut Rng, id: u64) -> Vec<u8>;
     /// Applies the command that is the entry `index` of the log.
     fn apply(&mut self, index: u64, command: &[u8]);
     /// A digest of the whole state.
     fn digest(&self) -> u64;
     fn save(&self) -> Vec<u8>;
-    /// The state that `save` wrote. Errors: why it can not be read.
+    /// Restores the state that `save` wrote. Errors: a description of the malformed input.
     fn load(bytes: &[u8]) -> Result<Self, String>;
 }
 
-/// A list that is only appended to, with a running digest: the smallest state that shows a lost, doubled, swapped or
-/// changed command.
+/// An append-only list with a running digest: the smallest state that reveals a lost, duplicated, reordered or changed
+/// command.
 #[derive(Clone, Debug, Default)]
 pub struct Registers {
     values: Vec<u64>,
@@ -53,7 +53,7 @@ impl Machine for Registers {
         let mut words = words.iter().map(|word| u64::from_be_bytes(*word));
         match (words.next(), rest) {
             (Some(digest), []) => Ok(Self { digest, values: words.collect() }),
-            _ => Err(format!("{} bytes are no list", bytes.len())),
+            _ => Err(format!("{} bytes are not a valid list", bytes.len())),
         }
     }
 }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_survives_saving_and_its_digest_shows_order() {
+    fn a_list_round_trips_and_its_digest_depends_on_order() {
         let apply = |commands: &[&[u8]]| {
             let mut machine = Registers::default();
             commands.iter().for_each(|command| machine.apply(1, command));

@@ -1,17 +1,17 @@
-//! A simulated network: what happens to a message between two instances.
+//! A simulated network that loses, delays, duplicates and reorders messages between instances.
 
 use consensus::Rng;
 use model::RaftId;
 use std::collections::BTreeSet;
 
-/// How bad the links are, in per mille and microseconds.
+/// The fault rates and delays of the links, in per mille and microseconds.
 #[derive(Clone, Debug)]
 pub struct Quality {
     pub loss_permille: u64,
     pub duplicate_permille: u64,
     pub delay_min_us: u64,
     pub delay_max_us: u64,
-    /// How many messages take ten times as long.
+    /// The share of messages that take ten times as long.
     pub straggler_permille: u64,
 }
 
@@ -28,7 +28,7 @@ impl Quality {
 #[derive(Clone, Debug)]
 pub struct Network {
     pub quality: Quality,
-    /// Directions that let nothing through.
+    /// Directed links that drop all messages.
     cuts: BTreeSet<(RaftId, RaftId)>,
 }
 
@@ -37,7 +37,8 @@ impl Network {
         Self { quality, cuts: BTreeSet::new() }
     }
 
-    /// When a message that leaves now arrives: never, once or twice. Each copy takes its own time, so they overtake.
+    /// Returns the zero, one or two arrival times of a message sent now. Delays are independent, so messages get
+    /// reordered.
     pub fn arrivals(&self, rng: &mut Rng, from: RaftId, to: RaftId, now_us: u64) -> Vec<u64> {
         let quality = &self.quality;
         if self.is_cut(from, to) || rng.chance(quality.loss_permille, 1000) {
@@ -60,7 +61,7 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
-    /// Splits the instances in two groups that hear nothing of each other.
+    /// Cuts all links between two groups of instances, in both directions.
     pub fn partition(&mut self, side: &[RaftId], other: &[RaftId]) {
         for (a, b) in side.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.cut(a, b);
@@ -68,7 +69,7 @@ impl Network {
         }
     }
 
-    /// Whatever is sent arrives, and soon.
+    /// Whether all messages arrive, without unusual delays.
     pub fn is_fine(&self) -> bool {
         self.cuts.is_empty() && self.quality.loss_permille == 0 && self.quality.straggler_permille == 0
     }
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cuts_have_a_direction_and_partitions_two() {
+    fn a_cut_is_one_way_and_a_partition_is_two_way() {
         let mut network = Network::new(Quality::GOOD);
         network.cut(1, 2);
         assert!(network.is_cut(1, 2) && !network.is_cut(2, 1));
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_links_lose_double_and_reorder() {
+    fn bad_links_lose_duplicate_and_reorder_messages() {
         let quality = Quality { loss_permille: 300, duplicate_permille: 300, straggler_permille: 100, ..Quality::GOOD };
         let (network, mut rng) = (Network::new(quality), Rng::new(1));
         let copies: Vec<Vec<u64>> = (0..1000).map(|_| network.arrivals(&mut rng, 1, 2, 0)).collect();

@@ -1,4 +1,4 @@
-//! What is to happen, in the order of the simulated clock.
+//! The queue of pending events, ordered by simulated time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};

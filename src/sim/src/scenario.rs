@@ -1,21 +1,21 @@
-//! What a seed stands for: how large the cluster is, how bad its network, its disks and its luck.
+//! The parameters of a run: the caller's options, and the cluster size and fault rates that are drawn from the seed.
 
 use crate::network::Quality;
 use consensus::Rng;
 
-/// What to run.
+/// The options of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub seed: u64,
-    /// Something built wrongly on purpose, to prove that the invariants notice.
+    /// A deliberately injected bug, to prove that the invariants detect it.
     pub defect: Option<Defect>,
     /// Whether the trace is kept for reading.
     pub is_traced: bool,
-    /// Whether instances begin with the first build, and come back with the newest after some restart.
+    /// Whether instances start on the first build and are upgraded to the newest at some restart.
     pub are_upgraded: bool,
     /// Whether the cluster also runs tasks, schedules and a role.
     pub has_programs: bool,
-    /// Whether it has two tiers, whose rules, factors and machines change.
+    /// Whether the cluster has two tiers, whose rules, replication factors and machines change.
     pub has_tiers: bool,
     /// Whether the founder loses its data folder, and founds a second cluster at its address.
     pub loses_folder: bool,
@@ -35,90 +35,92 @@ impl Options {
     }
 }
 
-/// Mistakes that a driver of the `consensus` crate could make.
+/// Bugs that can be injected into a run, to test the invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// A restarted node does not know whom it voted for.
+    /// A restarted node forgets its vote.
     ForgetsVote,
     /// Acknowledges entries before they are on disk.
     SendsBeforeDurable,
-    /// The disk says that it has written what it has not.
+    /// The disk loses writes that it reported durable.
     LosesSyncedWrites,
-    /// Reads are answered from the state at hand.
+    /// Reads are served from local state, without asking the leader.
     ReadsAtOnce,
-    /// A command has another effect on one instance than on the others.
+    /// A command has a different effect on one instance than on the others.
     AppliesDifferently,
-    /// What a restarted instance had applied is applied to its state again.
+    /// A restarted instance applies a command a second time.
     AppliesTwice,
-    /// Restarts on an empty disk under its old number.
+    /// An instance restarts with an empty disk under its old Raft id.
     ComesBackEmpty,
-    /// No clock ticks any more once the faults have stopped.
+    /// Clocks stop ticking once the faults have stopped.
     ClockStops,
-    /// A master answers a write when its own disk has it.
+    /// A master acknowledges a write as soon as it is on its own disk.
     AcknowledgesAlone,
-    /// No instance checks whether rows are of the replicaset's history.
+    /// No instance checks its rows against the replicaset's switch points.
     ForgetsCuts,
-    /// A member follows the master of a term before it knows what that term kept.
+    /// A member follows the master of a term before it knows the term's switch point.
     FollowsEarly,
-    /// Monotonic clocks go back and forth, which none may.
+    /// Monotonic clocks jump back and forth.
     ClockLeaps,
-    /// A process goes by the incarnation that it was first told.
+    /// A process keeps the first incarnation number that it was given, even if the catalog changes it.
     KeepsIncarnation,
-    /// The source of a move takes writes while the destination may own the bucket any moment.
+    /// The source of a move accepts writes while the destination may already own the bucket.
     WritesWhileClosed,
-    /// A diverged instance discards its data by what it knows of its vote, though it was ready and may get one.
+    /// A diverged instance trusts its local view that it has no vote and discards its data, though it reported ready
+    /// and may be promoted to voter.
     WipesAtOnce,
-    /// A later incarnation takes itself for the first as long as it finds itself joining.
+    /// A restarted instance acts as its first incarnation if its catalog still lists it as joining.
     ForgetsEarlierLives,
-    /// A leader that has just begun to lead takes every instance for offline that it has not heard yet.
+    /// A new leader marks as offline every instance that has not reported to it yet.
     JudgesUnheard,
-    /// A leader goes by the members that a master waited for before the catalog changed.
+    /// A leader trusts the in-sync promises that a master reported before the catalog changed.
     TrustsOldPromises,
-    /// A master takes a follower for in step that has all of its own rows, whatever it lacks of earlier masters.
+    /// A master considers a follower caught up once it has the master's own rows, even if it lacks those of earlier
+    /// masters.
     ComparesOwnRowsOnly,
-    /// The format is raised before all instances read it.
+    /// The format is raised before all instances can read it.
     RaisesFormatEarly,
-    /// A new master blames its followers for not having acknowledged before they followed it.
+    /// A new master reports its followers as stuck for the time before they began to follow it.
     BlamesNewFollowers,
-    /// `done` is written in another transaction than the task's effects.
+    /// `done` is written in a separate transaction from the task's effects.
     EndsApart,
-    /// Any worker that ever had a task may end it.
+    /// Any worker that ever held a task may complete it.
     IgnoresTokens,
     /// A worker gets its task before `running` is acknowledged.
     RunsEarly,
-    /// Follow-ups leave before their cause is acknowledged.
+    /// Follow-ups are sent before the transaction that created them is acknowledged.
     SendsEarly,
-    /// A period is written in another transaction than its task.
+    /// A schedule's cursor is written in a separate transaction from its task.
     FiresApart,
-    /// A move leaves the idempotency keys of ended tasks behind.
+    /// A move drops the idempotency keys of finished tasks.
     ForgetsKeys,
-    /// The new holder of a role's seat does not wait out the lease of the old one.
+    /// The new holder of a role's singleton lease does not wait for the old lease to expire.
     SitsAtOnce,
-    /// Rows from another tier are stored whenever they arrive.
+    /// Rows from another tier are stored even if they arrive after their relocation has ended.
     StoresLateRows,
-    /// A source serves its rows until it hears that they have changed their tier.
+    /// A source skips the seal, and serves its rows until it learns that they have changed tier.
     SwitchesUnsealed,
     /// No spare is sent to a replicaset that lacks a member.
     OverlooksSpares,
-    /// The replicaset that was last given buckets counts its rows several times.
+    /// The replicaset that last received buckets reports an inflated size.
     Overweighs,
-    /// Instances take whichever process runs at a member's address for that member.
+    /// Instances accept any process at a member's address as that member.
     TrustsAddresses,
 }
 
-/// The numbers of one run, drawn from its seed. Times are in microseconds of the simulated clock.
+/// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub instances: u64,
     pub quality: Quality,
     pub disk_latency_max_us: u64,
-    /// How many writes take twenty times as long, and all behind them wait.
+    /// The share of writes that take twenty times as long, delaying all later ones.
     pub disk_stall_permille: u64,
     pub faults_every_us: u64,
     pub clients_every_us: u64,
     pub members_every_us: u64,
     pub faulty_us: u64,
-    /// How many entries an instance keeps in its log.
+    /// The number of entries that an instance keeps in its log.
     pub log_entries_max: u64,
     pub message_bytes_max: u64,
     pub committed_bytes_max: u64,

@@ -1,4 +1,4 @@
-//! What happened, as a digest that two runs can compare and, on demand, as lines to read.
+//! The trace of a run: a digest for comparing two runs and, on demand, readable log lines.
 
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -13,17 +13,17 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// `is_kept`: whether lines are kept, which takes time.
+    /// `is_kept`: whether to keep log lines, which slows the run down.
     pub fn new(is_kept: bool) -> Self {
         Self { is_kept, ..Self::default() }
     }
 
-    /// Something happened, at a time, to an instance.
+    /// Adds an event on an instance to the digest.
     pub fn note(&mut self, now_us: u64, raft_id: u64, what: &[u8]) {
         self.digest = xxh3_64_with_seed(what, self.digest ^ now_us.rotate_left(20) ^ raft_id);
     }
 
-    /// Notes the same in words, which are made only when the lines are kept.
+    /// Adds a log line. `text` is called only when lines are kept.
     pub fn say(&mut self, now_us: u64, text: impl FnOnce() -> String) {
         if self.is_kept {
             if self.lines.len() == LINES_MAX {

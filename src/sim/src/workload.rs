@@ -1,4 +1,4 @@
-//! What users and the operator do: writes, reads, and members that come, go and change their part.
+//! The workload of clients and the operator: writes, reads and membership changes.
 
 use crate::instance::{Instance, Process, Write};
 use crate::invariants::Verdict;
@@ -13,9 +13,9 @@ const INSTANCES_MAX: u64 = 10;
 const MEMBERS_MIN: usize = 3;
 
 impl<M: Machine> World<M> {
-    /// One client does one thing somewhere.
+    /// Runs one client read or write on a random instance.
     pub fn client(&mut self) -> Verdict {
-        // Several may believe that they lead: the wrong ones are the interesting ones.
+        // Prefer instances that consider themselves leader: stale leaders are the interesting case.
         let mut candidates = self.leaders();
         if candidates.is_empty() || self.rng.chance(1, 4) {
             candidates = self.running();
@@ -27,7 +27,7 @@ impl<M: Machine> World<M> {
         }
     }
 
-    /// Proposes a write; returns its id when the instance took it.
+    /// Proposes a write; returns its id if the instance accepted it.
     pub fn propose(&mut self, raft_id: RaftId) -> Result<Option<u64>, String> {
         self.next_id += 1;
         let (id, floor) = (self.next_id, self.invariants.linearizable.calls());
@@ -38,8 +38,9 @@ impl<M: Machine> World<M> {
         match process.node.propose(command, id.to_be_bytes().to_vec()) {
             Ok(position) => {
                 process.writes.insert(position.index, Write { id, term: position.term, floor });
-                self.trace
-                    .say(self.now_us, || format!("{raft_id} takes write {id} as {}@{}", position.index, position.term));
+                self.trace.say(self.now_us, || {
+                    format!("{raft_id} accepts write {id} as {}@{}", position.index, position.term)
+                });
                 self.drive(raft_id)?;
                 Ok(Some(id))
             }
@@ -52,9 +53,9 @@ impl<M: Machine> World<M> {
         let floor = self.invariants.linearizable.calls();
         self.next_id += 1;
         let context = self.next_id;
-        let is_hasty = self.options.defect == Some(Defect::ReadsAtOnce);
+        let reads_locally = self.options.defect == Some(Defect::ReadsAtOnce);
         let Some(process) = self.process(raft_id) else { return Ok(()) };
-        if is_hasty {
+        if reads_locally {
             let version = process.version;
             return self.invariants.linearizable.reads(floor, version);
         }
@@ -63,14 +64,14 @@ impl<M: Machine> World<M> {
         self.drive(raft_id)
     }
 
-    /// The operator wants another membership.
+    /// Proposes a random membership change, as an operator would.
     pub fn change_members(&mut self) -> Verdict {
         if self.rng.chance(1, 8) && self.instances.len() as u64 <= INSTANCES_MAX {
             self.join()?;
         }
         if self.rng.chance(1, 10) && self.wanted.len() > MEMBERS_MIN {
-            let gone = self.rng.range(0, self.wanted.len() as u64) as usize;
-            let raft_id = self.wanted.remove(gone);
+            let position = self.rng.range(0, self.wanted.len() as u64) as usize;
+            let raft_id = self.wanted.remove(position);
             self.trace.say(self.now_us, || format!("{raft_id} is to be expelled"));
         }
         let leaders = self.leaders();
@@ -79,7 +80,7 @@ impl<M: Machine> World<M> {
         let Some(process) = self.process(leader) else { return Ok(()) };
         match process.node.propose_members(&voters, &learners, Vec::new()) {
             Ok(_) => {
-                self.trace.say(self.now_us, || format!("{leader} takes members {voters:?} {learners:?}"));
+                self.trace.say(self.now_us, || format!("{leader} proposes members {voters:?} {learners:?}"));
                 self.drive(leader)
             }
             Err(error) if matches!(error.code, Code::NoLeader | Code::Conflict) => Ok(()),
@@ -87,7 +88,7 @@ impl<M: Machine> World<M> {
         }
     }
 
-    /// A new instance, with an empty disk.
+    /// Adds and starts an instance with an empty disk.
     pub fn join(&mut self) -> Verdict {
         let raft_id = self.instances.len() as RaftId + 1;
         let tick_us = self.rng.range(40_000, 62_500);
@@ -96,7 +97,7 @@ impl<M: Machine> World<M> {
         self.start(raft_id)
     }
 
-    /// One, three or five of the wanted members vote, the others learn.
+    /// Picks one, three or five of the intended members as voters, and the others as learners.
     fn draw_members(&mut self) -> (Vec<RaftId>, Vec<RaftId>) {
         let mut learners = self.wanted.clone();
         let voters_max = learners.len().min(5).div_ceil(2) as u64;
@@ -116,7 +117,7 @@ impl<M: Machine> World<M> {
         })
     }
 
-    /// All that believe that they lead, and are awake.
+    /// Returns the unfrozen instances that consider themselves leader.
     fn leaders(&self) -> Vec<RaftId> {
         self.running_where(|process| process.node.role() == Role::Leader)
     }
@@ -125,10 +126,10 @@ impl<M: Machine> World<M> {
         self.running_where(|_| true)
     }
 
-    fn running_where(&self, is_meant: impl Fn(&Process<M>) -> bool) -> Vec<RaftId> {
-        let meant = |instance: &&Instance<M>| {
-            instance.frozen_until_us <= self.now_us && instance.process.as_ref().is_some_and(&is_meant)
+    fn running_where(&self, predicate: impl Fn(&Process<M>) -> bool) -> Vec<RaftId> {
+        let is_selected = |instance: &&Instance<M>| {
+            instance.frozen_until_us <= self.now_us && instance.process.as_ref().is_some_and(&predicate)
         };
-        self.instances.values().filter(meant).map(|instance| instance.raft_id).collect()
+        self.instances.values().filter(is_selected).map(|instance| instance.raft_id).collect()
     }
 }

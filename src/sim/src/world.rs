@@ -1,4 +1,4 @@
-//! The run: one queue of events in the order of a simulated clock, and what each of them does.
+//! The event loop of the Raft simulation: processes one queue of events in the order of simulated time.
 
 use crate::disk::Transaction;
 use crate::instance::Instance;
@@ -13,17 +13,17 @@ use model::RaftId;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How often the second phase looks whether the cluster has recovered.
+/// The interval at which the second phase checks whether the cluster has recovered.
 const PROBE_US: u64 = 100_000;
 
-/// What a run was like.
+/// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// A digest of the run: equal for equal runs.
     pub digest: u64,
-    /// How much time went by on the simulated clock.
+    /// The elapsed simulated time.
     pub virtual_us: u64,
-    /// How long the cluster took to recover when the faults had stopped.
+    /// The time from the end of the faults until recovery.
     pub recovery_us: u64,
     pub events: u64,
     pub entries: u64,
@@ -36,7 +36,7 @@ pub struct Report {
     pub member_changes: u64,
 }
 
-/// A broken promise.
+/// An invariant violation.
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub seed: u64,
@@ -48,11 +48,11 @@ pub struct Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}seed {} breaks at {} ms: {}", self.trace, self.seed, self.now_us / 1000, self.what)
+        write!(f, "{}seed {} fails at {} ms: {}", self.trace, self.seed, self.now_us / 1000, self.what)
     }
 }
 
-/// Something that happens at a time.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Event {
     Tick { raft_id: RaftId, start: u64 },
@@ -69,7 +69,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// The instance whose process it happens to.
+    /// The instance whose process handles the event.
     fn raft_id(&self) -> Option<RaftId> {
         match self {
             Event::Tick { raft_id, .. }
@@ -89,7 +89,7 @@ pub struct World<M> {
     pub now_us: u64,
     pub network: Network,
     pub instances: BTreeMap<RaftId, Instance<M>>,
-    /// The instances that are to be members; the others are expelled and not started again.
+    /// The instances that should be members; the others are expelled and not restarted.
     pub wanted: Vec<RaftId>,
     pub invariants: Invariants,
     pub trace: Trace,
@@ -102,7 +102,7 @@ pub struct World<M> {
     queue: Queue<Event>,
 }
 
-/// Runs a seed to its end. Errors: the first promise that was broken.
+/// Runs a seed to its end. Errors: the first invariant violation.
 pub fn run<M: Machine>(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::<M>::new(options);
     world.live().map_err(|what| {
@@ -156,10 +156,10 @@ impl<M: Machine> World<M> {
                 return Ok(());
             }
         }
-        Err("nothing happens any more".into())
+        Err("the event queue is empty".into())
     }
 
-    /// The first instance bootstraps, the others are there to join.
+    /// Starts all instances and bootstraps the first; the others wait to be added as members.
     fn found(&mut self) -> Verdict {
         for _ in 0..self.scenario.instances {
             self.join()?;
@@ -175,7 +175,7 @@ impl<M: Machine> World<M> {
         Ok(())
     }
 
-    /// Frozen processes find everything when they wake up.
+    /// Returns the time until which an event must be postponed because its process is frozen.
     fn frozen_until(&self, event: &Event) -> Option<u64> {
         let instance = self.instances.get(&event.raft_id()?)?;
         Some(instance.frozen_until_us).filter(|until_us| *until_us > self.now_us && instance.process.is_some())
@@ -185,7 +185,7 @@ impl<M: Machine> World<M> {
         self.instances.get(&raft_id).is_some_and(|instance| instance.process.is_some() && instance.starts == start)
     }
 
-    /// True when the run is over.
+    /// Handles an event. Returns true when the run is over.
     fn happen(&mut self, event: Event) -> Result<bool, String> {
         match event {
             Event::Tick { raft_id, start } if self.is_current(raft_id, start) => self.tick(raft_id, start)?,
@@ -228,7 +228,7 @@ impl<M: Machine> World<M> {
         self.drive(raft_id)
     }
 
-    /// What happens again and again until the faults are over.
+    /// Runs and reschedules a recurring event, until the faults are over.
     fn again(&mut self, event: Event) -> Verdict {
         if self.healed.is_some() {
             return Ok(());
@@ -247,7 +247,7 @@ impl<M: Machine> World<M> {
         }
     }
 
-    /// Looks whether the cluster has recovered; true when it has.
+    /// Returns whether the cluster has recovered.
     fn probe(&mut self) -> Result<bool, String> {
         let missing = self.missing()?;
         let Some(healed) = &self.healed else { return Ok(false) };
@@ -264,12 +264,12 @@ impl<M: Machine> World<M> {
         Ok(true)
     }
 
-    /// What a recovered cluster would have that this one has not.
+    /// Describes the first recovery condition that does not hold yet.
     fn missing(&mut self) -> Result<Option<String>, String> {
         let Some(leader) = self.leader() else { return Ok(Some("there is no leader".into())) };
         let probe = self.probe;
         if !self.is_probe_done {
-            // A write that was lost with its leader is not the end: another follows.
+            // If the probe write was lost with its leader, propose another.
             let is_waiting = self.process(leader).is_some_and(|process| {
                 process.writes.values().any(|write| Some(write.id) == probe && write.term == process.node.term())
             });
@@ -278,24 +278,24 @@ impl<M: Machine> World<M> {
             }
             return Ok(Some("no write is committed".into()));
         }
-        let Some(process) = self.process(leader) else { return Ok(Some("the leader is gone".into())) };
+        let Some(process) = self.process(leader) else { return Ok(Some("the leader is down".into())) };
         if process.node.membership().is_joint() {
-            return Ok(Some("a change of members is not over".into()));
+            return Ok(Some("a membership change is not finished".into()));
         }
         let (last, digest) = (process.node.status().last_index, process.machine.digest());
         for raft_id in self.members() {
-            let Some(process) = self.process(raft_id) else { return Ok(Some(format!("{raft_id} does not run"))) };
+            let Some(process) = self.process(raft_id) else { return Ok(Some(format!("{raft_id} is not running"))) };
             if process.node.applied() != last || process.machine.digest() != digest {
                 return Ok(Some(format!("{raft_id} is at {} of {last}", process.node.applied())));
             }
             if !process.reads.is_empty() {
-                return Ok(Some(format!("{} reads of {raft_id} wait", process.reads.len())));
+                return Ok(Some(format!("{} reads on {raft_id} are pending", process.reads.len())));
             }
         }
         Ok(None)
     }
 
-    /// The members as the leader has them.
+    /// The members according to the leader.
     fn members(&self) -> Vec<RaftId> {
         let leader = self.leader().and_then(|leader| self.instances.get(&leader)?.process.as_ref());
         leader.map_or(Vec::new(), |process| {

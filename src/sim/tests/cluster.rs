@@ -1,4 +1,4 @@
-//! Whole clusters under many seeds: `SIM_SEEDS` says how many (1000), `SIM_SEED` where to start (1).
+//! Runs whole clusters on many seeds. `SIM_SEEDS` sets their number (1000), and `SIM_SEED` the first one (1).
 
 mod common;
 
@@ -37,7 +37,7 @@ impl Total for Report {
 }
 
 #[test]
-fn all_promises_hold_on_every_seed() {
+fn all_invariants_hold_on_every_seed() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000));
     let total = run_seeds(first, count, |seed, is_traced| run(Options { is_traced, ..Options::new(seed) }));
     if count >= 100 {
@@ -45,7 +45,7 @@ fn all_promises_hold_on_every_seed() {
     }
 }
 
-/// A simulator in which nothing happens proves nothing.
+/// Checks that the runs contained enough faults and activity to be meaningful.
 fn assert_the_runs_were_eventful(total: &Report, count: u64) {
     assert!(total.elections > count, "{total:?}");
     assert!(total.crashes > 3 * count, "{total:?}");
@@ -58,7 +58,7 @@ fn assert_the_runs_were_eventful(total: &Report, count: u64) {
 }
 
 #[test]
-fn tasks_schedules_and_roles_keep_their_promises_on_every_seed() {
+fn invariants_hold_with_tasks_schedules_and_roles() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 500));
     let with_programs = |seed, is_traced| run(Options { is_traced, has_programs: true, ..Options::new(seed) });
     let total = run_seeds(first, count, with_programs);
@@ -69,7 +69,7 @@ fn tasks_schedules_and_roles_keep_their_promises_on_every_seed() {
 }
 
 #[test]
-fn tiers_rules_factors_and_replacements_keep_their_promises_on_every_seed() {
+fn invariants_hold_with_tier_changes_and_replacements() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 300));
     let total =
         run_seeds(first, count, |seed, is_traced| run(Options { is_traced, has_tiers: true, ..Options::new(seed) }));
@@ -78,7 +78,7 @@ fn tiers_rules_factors_and_replacements_keep_their_promises_on_every_seed() {
 }
 
 #[test]
-fn a_founder_that_lost_its_folder_is_never_taken_for_its_former_self() {
+fn a_founder_that_lost_its_folder_is_not_accepted_under_its_old_identity() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200));
     let total =
         run_seeds(first, count, |seed, is_traced| run(Options { is_traced, loses_folder: true, ..Options::new(seed) }));
@@ -86,7 +86,7 @@ fn a_founder_that_lost_its_folder_is_never_taken_for_its_former_self() {
 }
 
 #[test]
-fn what_a_deposed_leader_plans_has_no_effect() {
+fn plans_of_a_deposed_leader_have_no_effect() {
     for seed in [1656, 1671] {
         run(Options { has_tiers: true, ..Options::new(seed) }).map_err(|failure| failure.what).unwrap();
     }
@@ -94,14 +94,14 @@ fn what_a_deposed_leader_plans_has_no_effect() {
 
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.
 #[test]
-fn no_instance_is_sent_what_its_build_can_not_read() {
+fn no_instance_receives_a_format_that_its_build_cannot_read() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000) / 10);
     let upgraded = |seed, is_traced| run(Options { is_traced, are_upgraded: true, ..Options::new(seed) });
     run_seeds(first, count, upgraded);
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn runs_are_deterministic() {
     for seed in 1..=10 {
         let report = |is_traced| run(Options { is_traced, ..Options::new(seed) }).map_err(|f| f.to_string()).unwrap();
         assert_eq!(report(false), report(true), "seed {seed}");

@@ -1,14 +1,14 @@
-//! The simulator notices what is built wrongly: each defect breaks the promise that it breaks, on some seed.
+//! Tests the Raft simulator itself: each injected defect must violate the expected invariants on some seed.
 
 use sim::{Defect, Options, Registers, run};
 
-/// Runs seeds until each of the promises was seen to break.
-fn assert_noticed(defect: Defect, seeds_max: u64, promises: &[&str]) {
-    let mut missing = promises.to_vec();
+/// Runs seeds until each of the invariants has been violated.
+fn assert_noticed(defect: Defect, seeds_max: u64, invariants: &[&str]) {
+    let mut missing = invariants.to_vec();
     let mut others = Vec::new();
     for seed in 1..=seeds_max {
         let Err(failure) = run::<Registers>(Options { defect: Some(defect), ..Options::new(seed) }) else { continue };
-        match missing.iter().position(|promise| failure.what.starts_with(promise)) {
+        match missing.iter().position(|invariant| failure.what.starts_with(invariant)) {
             Some(at) => drop(missing.remove(at)),
             None => others.push(failure.what),
         }
@@ -26,17 +26,17 @@ fn a_forgotten_vote_elects_two_leaders() {
 }
 
 #[test]
-fn messages_before_durability_lose_what_was_acknowledged() {
+fn sending_before_the_disk_sync_loses_acknowledged_writes() {
     assert_noticed(Defect::SendsBeforeDurable, 2000, &["commit", "durability"]);
 }
 
 #[test]
-fn a_disk_that_lies_is_noticed() {
+fn a_disk_that_loses_synced_writes_is_detected() {
     assert_noticed(Defect::LosesSyncedWrites, 100, &["durability"]);
 }
 
 #[test]
-fn an_instance_that_comes_back_empty_is_noticed() {
+fn an_instance_that_restarts_with_an_empty_disk_is_detected() {
     assert_noticed(Defect::ComesBackEmpty, 100, &["durability"]);
 }
 
@@ -46,16 +46,16 @@ fn reads_without_asking_the_leader_are_stale() {
 }
 
 #[test]
-fn states_that_drift_apart_are_noticed() {
+fn diverging_states_are_detected() {
     assert_noticed(Defect::AppliesDifferently, 100, &["agreement"]);
 }
 
 #[test]
-fn a_state_that_is_replayed_twice_is_noticed() {
+fn a_command_applied_twice_is_detected() {
     assert_noticed(Defect::AppliesTwice, 100, &["agreement"]);
 }
 
 #[test]
-fn a_cluster_that_does_not_recover_is_noticed() {
+fn a_cluster_that_does_not_recover_is_detected() {
     assert_noticed(Defect::ClockStops, 20, &["liveness"]);
 }

@@ -1,4 +1,4 @@
-//! Seeds that once failed, under the name of what they found.
+//! Seeds that once failed, each named after the behaviour that it checks.
 
 use sim::{Options, Registers, cluster, run};
 
@@ -10,17 +10,17 @@ fn holds(seeds: &[u64]) {
     }
 }
 
-/// A node that is the only voter elects itself and leads in one step, so its first appends left for the learners before
-/// its disk had the term. A crash made it begin the same term again, with other entries at the same positions.
+/// A sole voter elects itself and leads in one step, so its first appends were sent to the learners before the term was
+/// on its disk. After a crash it began the same term again, with different entries at the same positions.
 #[test]
-fn the_only_voter_is_not_heard_before_its_term_is_on_disk() {
+fn a_sole_voter_sends_nothing_before_its_term_is_on_disk() {
     holds(&[214, 1408, 1502, 1792, 2072, 2495, 2664, 2818]);
 }
 
-/// Two of three voters discarded their data at once: both were learners by what they had heard, and voters by what was
-/// on its way to them. A majority was gone for ever.
+/// Two of three voters discarded their data at once: each saw itself as a learner, while its promotion to voter was in
+/// flight. The majority was lost for good.
 #[test]
-fn a_stray_instance_that_was_ready_does_not_trust_what_it_knows_of_its_vote() {
+fn a_diverged_instance_that_was_ready_restarts_before_discarding_its_data() {
     for seed in [500, 4038] {
         if let Err(failure) = cluster::run(Options { is_traced: true, ..Options::new(seed) }) {
             panic!("{failure}");
@@ -28,9 +28,9 @@ fn a_stray_instance_that_was_ready_does_not_trust_what_it_knows_of_its_vote() {
     }
 }
 
-/// The simulator's own couriers repeated deliveries faster than one key took them.
+/// The simulator's own outboxes repeated deliveries faster than one key could process them.
 #[test]
-fn requests_about_tasks_come_to_an_end() {
+fn task_requests_drain_after_the_faults_stop() {
     for seed in [3337, 3418] {
         if let Err(failure) = cluster::run(Options { has_programs: true, ..Options::new(seed) }) {
             panic!("{failure}");

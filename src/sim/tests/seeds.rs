@@ -1,4 +1,4 @@
-//! Runs many seeds. `SIM_SEEDS` says how many (1000), `SIM_SEED` where to start (1).
+//! Runs the Raft simulation on many seeds. `SIM_SEEDS` sets their number (1000), and `SIM_SEED` the first one (1).
 
 mod common;
 
@@ -30,7 +30,7 @@ fn run_seeds<M: Machine>(first: u64, count: u64) -> Report {
 }
 
 #[test]
-fn all_promises_hold_on_every_seed() {
+fn all_invariants_hold_on_every_seed() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000));
     let total = run_seeds::<Registers>(first, count);
     if count >= 100 {
@@ -44,7 +44,7 @@ fn the_catalog_is_the_same_everywhere() {
     run_seeds::<Catalog>(setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000).div_ceil(10));
 }
 
-/// A simulator in which nothing happens proves nothing.
+/// Checks that the runs contained enough faults and activity to be meaningful.
 fn assert_the_runs_were_eventful(total: &Report, count: u64) {
     assert!(total.elections > 3 * count, "{total:?}");
     assert!(total.entries > 100 * count, "{total:?}");
@@ -57,7 +57,7 @@ fn assert_the_runs_were_eventful(total: &Report, count: u64) {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn runs_are_deterministic() {
     for seed in 1..=10 {
         let report = |is_traced| run::<Registers>(Options { is_traced, ..Options::new(seed) }).map_err(text).unwrap();
         assert_eq!(report(false), report(true), "seed {seed}");

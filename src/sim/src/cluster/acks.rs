@@ -1,5 +1,5 @@
-//! Clients wait at a master until their writes are acknowledged, by the rules of `replication::Acks`. Where followers stand is known
-//! from their requests for rows.
+//! Holds client operations at a master until they are acknowledged, by the rules of `replication::Acks`. The master
+//! learns the followers' positions from their requests for rows.
 
 use super::moves::Step;
 use super::store::{Key, WriteId};
@@ -12,29 +12,29 @@ use replication::{Follower, Standing, Vclock};
 use sharding::moves::Tenure;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A follower that has not asked for rows for so long is not connected.
+/// A follower that has not requested rows for this long counts as disconnected.
 pub const LINK_US: u64 = 1_000_000;
 
-/// A client's read or write that waits until all that it saw can not be lost.
+/// A client's read or write that waits until the data it saw is on all in-sync members.
 #[derive(Clone, Debug)]
 pub struct Waiting {
     pub target: u64,
     pub key: Key,
-    /// What the client sees when it is answered, and how much had been shown to anybody when it asked.
+    /// The result for the client. `floor` is the number of writes that any client had seen when the operation began.
     pub list: Vec<WriteId>,
     pub floor: usize,
     pub is_write: bool,
     pub since_us: u64,
-    /// A step of a move of buckets waits, not a client.
+    /// Set when the waiter is a step of a bucket move, not a client.
     pub step: Option<(MoveId, Step, Tenure)>,
 }
 
-/// Where a follower was when it last asked for rows.
+/// A follower's position at its last request for rows.
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub clock: Vclock,
     pub at_us: u64,
-    /// It waits for rows: who, and under which call.
+    /// The follower's pending request: its machine and call id.
     pub waits: Option<(u64, u64)>,
 }
 
@@ -44,11 +44,11 @@ pub struct Acks {
     pub waiting: VecDeque<Waiting>,
     /// By UUID.
     pub followers: BTreeMap<String, Seen>,
-    /// How many of its own rows this instance has on disk.
+    /// The number of this instance's own rows that are on disk.
     pub durable: u64,
 }
 
-/// How many rows of the master with this number each member is known to have.
+/// Returns a function that gives, for each member, how many rows of master `number` it is known to have.
 fn positions<'a>(
     followers: &'a BTreeMap<String, Seen>,
     state: &'a State,
@@ -62,7 +62,7 @@ fn positions<'a>(
 }
 
 impl Acks {
-    /// Takes over what the catalog says.
+    /// Updates the acknowledgement rules from the catalog.
     pub fn on_change(&mut self, (me, number): (&InstanceName, u32), state: &State, now_us: u64) {
         let Some(record) = state.topology.instances.get(me) else { return };
         let Some(replicaset) = state.topology.replicasets.get(&record.replicaset) else { return };
@@ -83,7 +83,8 @@ impl Acks {
         }
     }
 
-    /// Which of these followers can be added to the members in sync. `mine` is this instance's clock, and `number` its own.
+    /// Returns the followers that can be added to the in-sync set. `mine` is this instance's vector clock, `number` its
+    /// id.
     pub fn promise(
         &mut self,
         followers: &[&Instance],
@@ -101,14 +102,14 @@ impl Acks {
         self.rules.promise(&seen, (number, &with_own(self.durable)), |_| 0)
     }
 
-    /// How many rows of this instance all have that are waited for.
+    /// Returns how many of this instance's rows all awaited members have.
     fn acknowledged(&self, state: &State, number: u32, now_us: u64) -> u64 {
         self.rules.acknowledged(positions(&self.followers, state, (number, now_us))).min(self.durable)
     }
 
-    /// Members that do not acknowledge.
+    /// Returns the members that have stopped acknowledging.
     pub fn stuck(&mut self, state: &State, number: u32, after_us: u64, now_us: u64) -> BTreeSet<InstanceName> {
-        // Before it is on this instance's own disk, nobody else can have it.
+        // No follower can have a row that is not on this instance's disk yet.
         let oldest = self.waiting.front().filter(|waiting| waiting.target <= self.durable);
         let oldest = oldest.map(|waiting| (waiting.target, waiting.since_us));
         let position = positions(&self.followers, state, (number, now_us));
@@ -117,12 +118,12 @@ impl Acks {
 }
 
 impl World {
-    /// Answers the clients whose rows are where they have to be.
+    /// Responds to the clients whose rows are acknowledged, and drops those that timed out.
     pub fn answer_clients(&mut self, number: u64) -> Verdict {
-        let (now_us, is_hasty) = (self.now_us, self.options.defect == Some(Defect::AcknowledgesAlone));
+        let (now_us, acknowledges_alone) = (self.now_us, self.options.defect == Some(Defect::AcknowledgesAlone));
         let Some(process) = self.process(number) else { return Ok(()) };
         let timeout_us = process.state.settings.count(Setting::AckTimeoutMs) as u64 * 1_000;
-        let acknowledged = match is_hasty {
+        let acknowledged = match acknowledges_alone {
             true => process.acks.durable,
             false => process.acks.acknowledged(&process.state, process.store.number, now_us),
         };

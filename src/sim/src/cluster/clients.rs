@@ -1,4 +1,4 @@
-//! What users and the operator do: reads and writes anywhere, changes of schema and settings, a master asked to hand over.
+//! The workload of clients and the operator: reads, writes, schema and setting changes, and master handovers.
 
 use super::acks::Waiting;
 use super::node::{Asker, Node, Then};
@@ -13,7 +13,7 @@ use catalog::{Entry, Op};
 use model::{SchemaChange, Value};
 
 impl World {
-    /// One client reads or writes one key, mostly at an instance that serves it.
+    /// Reads or writes a random key at an instance that serves it.
     pub fn client(&mut self) -> Verdict {
         let key = self.rng.range(0, KEYS);
         let now_us = self.now_us;
@@ -23,10 +23,10 @@ impl World {
         };
         let (is_write, floor, id) = (self.rng.chance(2, 3), self.promises.acknowledged.floor(key), self.calls + 1);
         self.calls = id;
-        let is_careless = self.options.defect == Some(Defect::WritesWhileClosed);
+        let writes_while_closed = self.options.defect == Some(Defect::WritesWhileClosed);
         let Some(process) = self.process(number) else { return Ok(()) };
         let (reads, writes) = process.permits(key);
-        let is_write = is_write && (writes || reads && is_careless);
+        let is_write = is_write && (writes || reads && writes_while_closed);
         if !process.acks.rules.are_enough(is_write) {
             self.report.refused += 1;
             return Ok(());
@@ -48,7 +48,7 @@ impl World {
         Ok(())
     }
 
-    /// An instance that is awake and would read a key.
+    /// Picks an unfrozen instance that serves reads of a key.
     pub fn pick_server(&mut self, key: Key) -> Option<u64> {
         let is_awake = |node: &&Node| node.frozen_until_us <= self.now_us && node.process().is_some();
         let serving: Vec<u64> = self
@@ -61,7 +61,7 @@ impl World {
         self.rng.pick(&serving).copied()
     }
 
-    /// Adds a write to the list of a key, to be answered when it is acknowledged.
+    /// Appends a write to the list of a key. The client gets its response once the write is acknowledged.
     pub fn append(&mut self, number: u64, key: Key, id: WriteId) {
         let (now_us, floor) = (self.now_us, self.promises.acknowledged.floor(key));
         let Some(process) = self.process(number) else { return };
@@ -103,7 +103,7 @@ impl World {
         self.promises.one_master.serve(&serving)
     }
 
-    /// The operator does something.
+    /// Proposes a random operator command.
     pub fn operate(&mut self) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         let choice = self.rng.range(0, 6);

@@ -1,4 +1,4 @@
-//! What goes wrong in the first phase of a run.
+//! Fault injection for the first phase of a run: crashes, partitions, freezes and full disks.
 
 use super::node::{Node, Run};
 use super::raft::Input;
@@ -8,14 +8,14 @@ use crate::network::Quality;
 use consensus::Role;
 
 impl World {
-    /// Something goes wrong, and the invariants hear of it.
+    /// Injects a fault and reports the state of the links to the `accuracy` invariant.
     pub fn fault(&mut self) -> Verdict {
         self.go_wrong()?;
         self.promises.accuracy.links(self.network.is_fine(), self.now_us);
         Ok(())
     }
 
-    /// One thing goes wrong, or something that went wrong is over.
+    /// Injects one random fault, or ends an earlier one.
     fn go_wrong(&mut self) -> Verdict {
         let numbers: Vec<u64> = self.nodes.keys().copied().collect();
         let Some(number) = self.rng.pick(&numbers).copied() else { return Ok(()) };
@@ -46,12 +46,12 @@ impl World {
                 Ok(())
             }
             13 => {
-                self.trace.say(self.now_us, || format!("nothing gets from i{number} to i{other}"));
+                self.trace.say(self.now_us, || format!("the link from i{number} to i{other} is cut"));
                 self.network.cut(number, other);
                 Ok(())
             }
             14..=18 => {
-                self.trace.say(self.now_us, || "the links are whole".to_owned());
+                self.trace.say(self.now_us, || "all links are restored".to_owned());
                 self.network.heal();
                 Ok(())
             }
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// Some master, or else this machine.
+    /// Picks a random serving master, or this machine if there is none.
     fn master_or(&mut self, number: u64) -> Option<u64> {
         let now_us = self.now_us;
         let serves = |node: &&Node| node.process().is_some_and(|process| process.serves(node.clock.at(now_us)));
@@ -97,7 +97,7 @@ impl World {
         leaders.max_by_key(|node| node.process().map(|process| process.raft.term())).map(|node| node.number)
     }
 
-    /// The process is gone, with what its disk had not finished; it is started again some time later.
+    /// Kills the process, loses some of its unsynced writes, and schedules a restart.
     pub fn end(&mut self, number: u64) -> Verdict {
         let now_us = self.now_us;
         let restart_us = now_us + if self.rng.chance(1, 3) { 1_000 } else { self.rng.range(50_000, 5_000_000) };
@@ -112,7 +112,7 @@ impl World {
         Ok(())
     }
 
-    /// The faults are over: everything runs, all instances hear one another, and the disks are quick.
+    /// Ends the faults: starts all processes, restores all links and makes the disks fast.
     pub fn heal(&mut self) -> Verdict {
         self.trace.say(self.now_us, || "the faults are over".to_owned());
         self.network.heal();

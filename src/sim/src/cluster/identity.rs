@@ -1,8 +1,8 @@
 //! The identities that instances present to each other, and a founder that loses its data folder.
 //!
-//! Its `peers` names only itself, so it founds a second cluster under its old name, address and Raft id. Unless that
-//! cluster was used already, the first call of a member ends it. Later an operator starts it with `replaces`. The
-//! promises of a run are about the first cluster: the second one is left out of them.
+//! The founder's `peers` lists only itself, so it founds a second cluster under its old name, address and Raft id.
+//! Unless that cluster has been used, the first call from a member stops it. Later an operator starts the instance with
+//! `replaces`. The invariants apply only to the first cluster.
 
 use super::node::{Node, Process, name_of};
 use super::world::World;
@@ -13,7 +13,7 @@ use boot::member::Record;
 use catalog::InstanceState;
 
 const FOUNDER: u64 = 1;
-/// How long the second cluster runs at most before the operator notices it.
+/// The longest time that the second cluster runs before the operator notices it.
 const NOTICED_US_MAX: u64 = 8_000_000;
 
 /// The state of the founder's data folder.
@@ -21,9 +21,9 @@ const NOTICED_US_MAX: u64 = 8_000_000;
 pub enum Folder {
     #[default]
     Kept,
-    /// It is lost, and the machine runs a second cluster until this time at the latest.
+    /// The folder is lost, and the machine runs a second cluster until this time at the latest.
     SecondCluster { until_us: u64, is_used: bool },
-    /// It is lost, and the instance replaces its former self.
+    /// The folder is lost, and the instance rejoins as a replacement for its old identity.
     Replacing,
 }
 
@@ -47,7 +47,8 @@ impl World {
         self.nodes.get(&number).is_some_and(Node::is_in_second_cluster)
     }
 
-    /// How a process introduces itself on its connections; None in runs without a lost folder, where it costs only time.
+    /// Returns the identity that a process presents on its connections; None in runs without a lost folder, to save
+    /// time.
     pub fn introduction(&self, number: u64) -> Option<Box<Member>> {
         let node = self.nodes.get(&number).filter(|_| self.options.loses_folder)?;
         let Process { name, uuid, raft_id, .. } = node.process()?;
@@ -79,7 +80,7 @@ impl World {
         Ok(false)
     }
 
-    /// The founder loses its folder, once in a run, at a moment when the cluster can bear that.
+    /// Deletes the founder's data folder, once per run, when the cluster can survive the loss.
     pub fn lose_folder(&mut self) -> Verdict {
         if !self.can_lose_founder() {
             return Ok(());
@@ -112,7 +113,7 @@ impl World {
         has_copy && voters.voters.len() >= 3 && !voters.is_joint() && self.nodes.values().all(is_at_rest)
     }
 
-    /// The operator notices the second cluster in the end.
+    /// Stops the second cluster once the operator has had time to notice it.
     pub fn notice_second_cluster(&mut self) -> Verdict {
         match self.nodes.get(&FOUNDER).map(|node| node.folder) {
             Some(Folder::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),

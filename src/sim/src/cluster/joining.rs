@@ -1,4 +1,5 @@
-//! How a process without data joins a replicaset: it asks for one, copies what the master has, and begins as a member.
+//! Process startup. An instance without data asks for a replicaset, copies the master's rows, and then runs as a
+//! member.
 
 use super::letter::{CallId, Letter, Place};
 use super::node::{Asker, Joining, Process, Run};
@@ -13,13 +14,13 @@ use governor::Follows;
 use model::{Format, InstanceName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A newcomer that was not answered for this long asks another instance.
+/// A joining instance that gets no response for this long asks another instance.
 const JOIN_US: u64 = 3_000_000;
-/// An instance that could not announce itself to the cluster in this time ends, and is started again.
+/// An instance that cannot announce itself to the cluster in this time exits and is restarted.
 const ANNOUNCE_US: u64 = 10_000_000;
 
 impl World {
-    /// A process starts on what is left.
+    /// Starts a process from the contents of its disk.
     pub fn start(&mut self, number: u64) -> Verdict {
         let (seed, now_us) = (self.rng.draw(), self.now_us);
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_up()) else { return Ok(()) };
@@ -100,7 +101,7 @@ impl World {
         self.promises.agreement.starts_at(raft_id, applied, digest)
     }
 
-    /// What a process without data does again and again.
+    /// Sends or repeats the join request of a process without data.
     pub fn ask_to_join(&mut self, number: u64) {
         let now_us = self.now_us;
         let others: Vec<u64> =
@@ -113,7 +114,7 @@ impl World {
         if joining.call > 0 && now_us < joining.since_us + JOIN_US {
             return;
         }
-        // Whoever is refused for its build gets the others'.
+        // An instance may have been refused for its old build, so upgrade it before the retry.
         if self.options.are_upgraded && joining.call > 0 {
             node.reads = Format::NEWEST;
         }
@@ -125,7 +126,7 @@ impl World {
         self.send(number, member, Letter::Join { call, from: number, entry });
     }
 
-    /// A newcomer wants in: the leader sees to it.
+    /// Handles a join request: proposes it on the leader, or forwards it there.
     pub fn join(&mut self, number: u64, (call, from, entry): (CallId, u64, Vec<u8>)) -> Verdict {
         let Some(process) = self.process(number) else { return Ok(()) };
         match process.raft.leader() {
@@ -145,22 +146,22 @@ impl World {
         }
     }
 
-    /// Answers newcomers whose replicasets have a master by now, or that are the first there.
+    /// Responds to joining instances whose replicaset now has a master, or that are its first member.
     pub fn place_newcomers(&mut self, number: u64) {
         let Some(process) = self.process(number) else { return };
-        let mut letters = Vec::new();
+        let mut messages = Vec::new();
         let state = process.state.clone();
         process.placing.retain(|(to, call, name, index)| {
             let Some(place) = place(&state, name, *index) else { return true };
-            letters.push((*to, Letter::Placed { call: *call, place }));
+            messages.push((*to, Letter::Placed { call: *call, place }));
             false
         });
-        for (to, letter) in letters {
-            self.send(number, to, letter);
+        for (to, message) in messages {
+            self.send(number, to, message);
         }
     }
 
-    /// The newcomer hears which replicaset it belongs to.
+    /// Handles a joining instance's replicaset assignment.
     pub fn placed(&mut self, number: u64, call: CallId, place: Place) -> Verdict {
         let next = self.calls + 1;
         let now_us = self.now_us;
@@ -182,7 +183,7 @@ impl World {
         Ok(())
     }
 
-    /// The copy has arrived.
+    /// Handles the arrival of the master's copy at a joining instance.
     pub fn took_copy(&mut self, number: u64, from: u64, call: CallId, store: Store) -> Verdict {
         let Some(node) = self.nodes.get(&number) else { return Ok(()) };
         if !matches!(&node.run, Run::Joining(joining) if joining.is_copying && joining.call == call) {
@@ -207,7 +208,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells the cluster that this process runs, under a new incarnation where one ran before.
+    /// Announces this process to the cluster, with a new incarnation if the instance has run before.
     pub fn announce(&mut self, number: u64) -> Verdict {
         let (now_us, next) = (self.now_us, self.calls + 1);
         let forgets = self.options.defect == Some(Defect::ForgetsEarlierLives);
@@ -219,11 +220,11 @@ impl World {
             return self.found(number, newcomer);
         }
         let Some(record) = process.record().filter(|record| record.uuid == process.uuid) else { return Ok(()) };
-        // What a later incarnation knows of itself may be old: that it was counted as one that is joining.
+        // After a restart the local catalog may be stale, and still list the instance as joining.
         let is_newcomer = (process.is_newcomer || forgets) && record.state == InstanceState::Joining;
         let (is_first, incarnation) = (is_newcomer || process.is_founder, record.incarnation);
         if process.incarnation > 0 {
-            // A request of an earlier attempt, long on its way, has counted this incarnation once more.
+            // A delayed request from an earlier attempt may have incremented the incarnation again.
             if adopts && process.incarnation != incarnation {
                 process.incarnation = incarnation;
                 return self.on_change(number);
@@ -263,7 +264,7 @@ impl World {
         }
     }
 
-    /// The first entry of the log.
+    /// Proposes the bootstrap entry, after campaigning if there is no leader.
     fn found(&mut self, number: u64, instance: catalog::Newcomer) -> Verdict {
         let (tier, settings) = (self.terms.tier.clone(), self.terms.settings.clone());
         let Some(process) = self.process(number).filter(|process| process.proposals.is_empty()) else { return Ok(()) };
@@ -277,7 +278,7 @@ impl World {
     }
 }
 
-/// What the newcomer is told; None while it has to wait for a master to copy.
+/// Returns the assignment for a joining instance; None while its replicaset has no master to copy from.
 fn place(state: &State, name: &InstanceName, index: u64) -> Option<Place> {
     let place = state.topology.place(name)?;
     let donor = place.donor.map(|donor| super::node::number_of(donor.name.as_str()));

@@ -1,5 +1,5 @@
-//! A disk with one log for everything, as Tarantool has it: Raft's rows, the replicaset's rows and the notes become
-//! durable in the order in which they were written, and a crash leaves a prefix.
+//! A disk with a single write-ahead log, as in Tarantool. Raft's rows, the replicaset's rows and term records become
+//! durable in write order, and a crash keeps a prefix.
 
 use super::store::{Row, Store};
 use crate::catalog_machine::Catalog;
@@ -8,20 +8,20 @@ use crate::invariants::Verdict;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// After how long an instance says that its disk is full.
+/// The delay after which an instance reports that its disk is full.
 const FULL_AFTER_US: u64 = 1_000_000;
 
-/// One transaction, and what its writer goes on with once it is durable.
+/// One transaction, and the action that follows once it is durable.
 #[derive(Clone, Debug)]
 pub struct Transaction<T> {
     pub raft: Option<RaftTransaction>,
     pub rows: Vec<Row>,
-    /// A note of the term whose master is followed.
+    /// The master term to record as followed.
     pub seen: Option<u64>,
     pub then: T,
 }
 
-/// What survives a crash.
+/// The durable contents of a disk, which survive a crash.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     pub raft: RaftImage<Catalog>,
@@ -44,7 +44,7 @@ pub struct Journal<T> {
     pub image: Image,
     unsynced: VecDeque<Transaction<T>>,
     busy_until_us: u64,
-    /// From when to when the disk is full.
+    /// The period during which the disk is full.
     full_us: Range<u64>,
 }
 
@@ -62,21 +62,21 @@ impl<T> Journal<T> {
         self.busy_until_us
     }
 
-    /// What is written from now on waits until there is room again.
+    /// Makes the disk full: new writes wait until `until_us`.
     pub fn fill(&mut self, now_us: u64, until_us: u64) {
         self.full_us = now_us..until_us;
         self.busy_until_us = self.busy_until_us.max(until_us);
     }
 
-    /// Whether nothing was taken for a while.
+    /// Whether the disk has been full long enough for the instance to report it.
     pub fn is_full(&self, now_us: u64) -> bool {
         (self.full_us.start + FULL_AFTER_US..self.full_us.end).contains(&now_us)
     }
 
-    /// The oldest write becomes durable; returns what to go on with.
+    /// Makes the oldest write durable and returns its follow-up action.
     pub fn sync(&mut self) -> Result<T, String> {
         let Some(transaction) = self.unsynced.pop_front() else {
-            return Err("the disk finished what nobody wrote".into());
+            return Err("the disk synced with no write pending".into());
         };
         self.image.write(&transaction)?;
         Ok(transaction.then)
@@ -86,7 +86,7 @@ impl<T> Journal<T> {
         self.unsynced.len() as u64
     }
 
-    /// The process dies: the first `survivors` of what was on its way are durable all the same.
+    /// Simulates a crash: the first `survivors` unsynced writes become durable, and the rest are lost.
     pub fn crash(&mut self, survivors: u64, now_us: u64) -> Verdict {
         for _ in 0..survivors.min(self.unsynced()) {
             self.sync()?;

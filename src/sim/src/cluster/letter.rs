@@ -1,5 +1,5 @@
-//! What instances send one another. Only Raft's messages, and requests that may be carried out twice, are ever doubled:
-//! everything travels on connections, which end with the process at either end.
+//! The messages between instances. Only Raft messages and idempotent requests are ever duplicated, because everything
+//! travels on connections, which close when the process at either end exits.
 
 use super::moves::Rows;
 use super::store::{Key, Row, Store};
@@ -11,7 +11,7 @@ use replication::Vclock;
 use sharding::moves::{Pull, Pulled};
 use std::collections::BTreeSet;
 
-/// The number of a request in the run: an answer to another one is passed over.
+/// The id of a request, unique in the run. A response with an unexpected id is ignored.
 pub type CallId = u64;
 
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub enum Letter {
         bytes: Vec<u8>,
         is_snapshot: bool,
     },
-    /// The leader asks for a report, and sends a stamp back that grants a lease.
+    /// The leader requests a report, and echoes the instance's timestamp to grant it a lease.
     Ask {
         call: CallId,
         stamp_us: u64,
@@ -54,12 +54,12 @@ pub enum Letter {
         call: CallId,
         entry: Vec<u8>,
     },
-    /// The change's position in the log; None when nothing happened.
+    /// The change's position in the log; None when it was not applied.
     Proposed {
         call: CallId,
         index: Option<u64>,
     },
-    /// A process without data asks for its replicaset; `from` is who asked first.
+    /// A process without data asks for a replicaset; `from` is the original sender of a forwarded request.
     Join {
         call: CallId,
         from: u64,
@@ -69,18 +69,18 @@ pub enum Letter {
         call: CallId,
         place: Place,
     },
-    /// Asks a master for all that it has.
+    /// Requests a full copy of a master's data.
     Copy {
         call: CallId,
         uuid: String,
-        /// The entry of the log by which the newcomer was let in.
+        /// The log index at which the joining instance was admitted.
         index: u64,
     },
     Copied {
         call: CallId,
         store: Box<Store>,
     },
-    /// A follower asks for the rows behind those that it has on disk, which acknowledges them.
+    /// A follower requests the rows after those on its disk, which also acknowledges those.
     Pull {
         call: CallId,
         uuid: String,
@@ -90,7 +90,7 @@ pub enum Letter {
         call: CallId,
         rows: Vec<Row>,
     },
-    /// The destination of a move asks for the next slice, and whether it may take writes.
+    /// The destination of a move requests the next slice.
     MovePull {
         id: MoveId,
         pull: Pull,
@@ -107,7 +107,7 @@ pub enum Letter {
     Released {
         id: MoveId,
     },
-    /// Rows for another tier, and that they are on all members in sync there.
+    /// A batch of rows for another tier. The reply confirms that they are on all in-sync members there.
     Parcel {
         envelope: Box<Envelope>,
         rows: Rows,
@@ -130,7 +130,7 @@ impl Letter {
         )
     }
 
-    /// What stands for the message in the digest of a run.
+    /// The tag of the message in the digest of a run.
     pub fn kind(&self) -> u8 {
         match self {
             Letter::Raft { .. } => 0,
@@ -158,13 +158,13 @@ impl Letter {
     }
 }
 
-/// The replicaset of a newcomer, and what it copies.
+/// The assignment of a joining instance: its Raft id and the master to copy from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub raft_id: RaftId,
     /// The master to copy from; None for a replicaset's first member.
     pub donor: Option<u64>,
-    /// The term of that master, and the entry of the log that let the newcomer in.
+    /// The term of that master. `index` is the log index at which the instance was admitted.
     pub term: u64,
     pub index: u64,
 }

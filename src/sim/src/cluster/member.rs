@@ -1,6 +1,5 @@
-//! An instance as a member of its replicaset: what it reports, which master it follows, when it takes over, and when it
-//! discards its data. The module's `governor::report`, `replication::history` and
-//! `mastership` do the same.
+//! An instance as a member of its replicaset: it reports to the leader, follows a master, takes over as master, and
+//! discards diverged data. Mirrors the module's `governor::report`, `replication::history` and `mastership`.
 
 use super::acks::LINK_US;
 use super::journal::Transaction;
@@ -16,13 +15,13 @@ use model::{Format, ReplicasetName};
 use replication::{Kept, Vclock, lease};
 use std::collections::BTreeSet;
 
-/// The longest that an answer waits for news.
+/// The longest time that a report is held back while nothing changes.
 const PING_US: u64 = 100_000;
-/// How long a member may take to reach what the old master has.
+/// The time that a member may take to catch up with the old master.
 const REACH_US: u64 = 500_000;
 
 impl World {
-    /// The leader asks for a report.
+    /// Handles the leader's request for a report.
     pub fn asked(&mut self, number: u64, from: u64, (call, stamp_us, lease_us): (CallId, u64, u64)) {
         let (now_us, is_me) = (self.now_us, number == from);
         let Some(process) = self.process(number) else { return };
@@ -33,7 +32,7 @@ impl World {
         self.tell(number);
     }
 
-    /// Answers the questions that wait, when there is news or they have waited for long enough.
+    /// Responds to pending report requests if the report has changed or they have waited long enough.
     pub fn tell(&mut self, number: u64) {
         let (now_us, clock_us) = (self.now_us, self.clock_of(number));
         let Some(node) = self.nodes.get(&number) else { return };
@@ -43,9 +42,9 @@ impl World {
             return;
         }
         let report = Observed { full: is_full, reads, ..process.report(now_us, defect) };
-        let told = &mut process.told;
+        let last_reports = &mut process.told;
         let is_answered = |from: &u64, (_, since_us): &mut (CallId, u64)| {
-            told.insert(*from, report.clone()).as_ref() != Some(&report) || now_us >= *since_us + PING_US
+            last_reports.insert(*from, report.clone()).as_ref() != Some(&report) || now_us >= *since_us + PING_US
         };
         let answered: Vec<(u64, (CallId, u64))> = process.held.extract_if(.., is_answered).collect();
         process.was_ready |= report.ready && !answered.is_empty();
@@ -55,7 +54,7 @@ impl World {
         }
     }
 
-    /// The catalog changed on this instance.
+    /// Reacts to a catalog change on this instance.
     pub fn on_change(&mut self, number: u64) -> Verdict {
         let now_us = if self.options.defect == Some(Defect::BlamesNewFollowers) { 0 } else { self.now_us };
         let Some(process) = self.process(number) else { return Ok(()) };
@@ -79,24 +78,24 @@ impl World {
         self.plan(number)
     }
 
-    /// Whether this instance's rows are of its replicaset's history; one that has diverged is known to have from then
-    /// on.
+    /// Returns whether this instance's rows match its replicaset's history. If they do not, marks it as diverged for
+    /// good.
     fn look_for_tail(&mut self, number: u64) -> bool {
-        let is_blind = self.options.defect == Some(Defect::ForgetsCuts);
+        let skips_check = self.options.defect == Some(Defect::ForgetsCuts);
         let Some(process) = self.process(number) else { return false };
         let is_master = process.replicaset().is_some_and(|r| r.master.as_ref() == Some(&process.name));
-        let stray = process.replicaset().and_then(|r| r.history.stray(process.store.seen, &process.store.clock));
-        let Some(stray) = stray.filter(|_| !is_master && !is_blind) else { return !process.is_stray };
+        let divergence = process.replicaset().and_then(|r| r.history.stray(process.store.seen, &process.store.clock));
+        let Some(divergence) = divergence.filter(|_| !is_master && !skips_check) else { return !process.is_stray };
         if !process.is_stray {
             process.is_stray = true;
             process.follow_nobody(0);
-            self.trace.say(self.now_us, || format!("i{number} is stray: {stray}"));
+            self.trace.say(self.now_us, || format!("i{number} has diverged: {divergence}"));
         }
         false
     }
 
-    /// A diverged instance discards its data as soon as it is not needed and has no vote. An incarnation that was ready
-    /// may be about to get one: then the process restarts first.
+    /// Discards the data of a diverged instance once it is not needed and has no vote. An incarnation that reported
+    /// ready may be about to get a vote, so it restarts first.
     pub fn begin_anew_if_possible(&mut self, number: u64) -> Verdict {
         let is_trusting = self.options.defect == Some(Defect::WipesAtOnce);
         let Some(process) = self.process(number).filter(|process| process.is_stray) else { return Ok(()) };
@@ -109,18 +108,18 @@ impl World {
         let was_ready = process.was_ready;
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         if was_ready && !is_trusting {
-            self.trace.say(self.now_us, || format!("i{number} begins another life as a stray"));
+            self.trace.say(self.now_us, || format!("i{number} restarts because it has diverged"));
             node.run = Run::Down;
             node.disk.crash(0, self.now_us)?;
             return self.start(number);
         }
-        self.trace.say(self.now_us, || format!("i{number} throws its data away"));
+        self.trace.say(self.now_us, || format!("i{number} discards its data"));
         self.wipes += 1;
         node.discard_data(Some(node.uuid()));
         self.start(number)
     }
 
-    /// As the master of a new term: follows none, notes the term, then takes writes.
+    /// Takes over as the master of a new term: stops following, records the term, then accepts writes.
     fn take_over(&mut self, number: u64) {
         let Some(process) = self.process(number) else { return };
         let Some(term) = process.master_term().filter(|_| !process.is_writable && !process.is_changing) else { return };
@@ -136,15 +135,15 @@ impl World {
         process.store.seen = process.store.seen.max(term);
         process.is_writable = process.master_term().is_some();
         if process.is_writable {
-            // A member that has this row has all that the term began with: a read waits for it.
+            // A member that has this row has all data from before the term, so reads wait for it.
             self.write_rows(number, vec![Change::Term(term)], Then::Written);
             self.changes_of_master += 1;
-            self.trace.say(self.now_us, || format!("i{number} takes writes as the master of term {term}"));
+            self.trace.say(self.now_us, || format!("i{number} accepts writes as the master of term {term}"));
         }
         self.on_change(number)
     }
 
-    /// Has this instance stop following any other, in the name of a term without a master.
+    /// Stops this instance from following any other, for a term that has no master yet.
     pub fn fence(&mut self, number: u64, replicaset: &ReplicasetName, term: u64, reach: Option<Vclock>) -> Verdict {
         let now_us = self.now_us;
         let Some(process) = self.process(number).filter(|process| !process.is_changing) else { return Ok(()) };
@@ -159,7 +158,7 @@ impl World {
         Ok(())
     }
 
-    /// Waits until the rows are here that the old master has, but not for long.
+    /// Completes a fence once the old master's rows have arrived, or after a short timeout.
     pub fn go_on_fencing(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
@@ -169,25 +168,25 @@ impl World {
         self.write(number, Transaction { raft: None, rows: vec![], seen: None, then: Then::Fenced { term } });
     }
 
-    /// Everything that was received before the fence is on disk.
+    /// Finishes a fence, once all rows received before it are on disk.
     pub fn fenced(&mut self, number: u64, term: u64) -> Verdict {
-        let is_of_history = self.look_for_tail(number);
+        let matches_history = self.look_for_tail(number);
         let Some(process) = self.process(number) else { return Ok(()) };
         process.is_changing = false;
-        if is_of_history {
+        if matches_history {
             let kept = Kept::new(process.store.number, process.store.clock.clone());
             process.fenced = Some(Fenced { term, kept });
         }
         self.on_change(number)
     }
 
-    /// Has this instance follow these members, the master of a term.
+    /// Starts to follow the master of a term.
     pub fn follow(&mut self, number: u64, replicaset: &ReplicasetName, follows: Follows) -> Verdict {
         let is_early = self.options.defect == Some(Defect::FollowsEarly);
         let Some(process) = self.process(number).filter(|process| !process.is_changing) else { return Ok(()) };
         let Some(record) = process.state.topology.replicasets.get(replicaset) else { return Ok(()) };
         let is_me = record.master.as_ref() == Some(&process.name);
-        // What the term keeps is known when its master is.
+        // The term's switch point is known only once the term has a master.
         let is_known = record.master.is_some() || is_early;
         if record.master_term != follows.term || !is_known || is_me || process.follows == follows {
             return Ok(());
@@ -198,11 +197,11 @@ impl World {
         Ok(())
     }
 
-    /// Everything that was received from the old master is on disk.
+    /// Continues a change of master, once all rows received from the old master are on disk.
     pub fn followed(&mut self, number: u64, follows: Follows) -> Verdict {
-        let is_of_history = self.look_for_tail(number);
+        let matches_history = self.look_for_tail(number);
         let Some(process) = self.process(number) else { return Ok(()) };
-        if !is_of_history {
+        if !matches_history {
             process.is_changing = false;
             return self.on_change(number);
         }
@@ -221,7 +220,7 @@ impl World {
         self.on_change(number)
     }
 
-    /// Has this instance do, or wait for, the pending schema change.
+    /// Reports the pending schema change as applied on this instance.
     pub fn change_schema(&mut self, number: u64, id: u64) {
         let Some(process) = self.process(number) else { return };
         if process.state.schema.pending.as_ref().is_some_and(|pending| pending.id == id) {

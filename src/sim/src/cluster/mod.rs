@@ -1,24 +1,24 @@
 //! A whole database from one seed: Raft with the catalog on every instance, the governor on its leader, replicasets that
 //! copy rows, and clients that read and write them.
 //!
-//! The crates are the real ones: `consensus`, `catalog`, `governor`, `sharding` and `replication`. What lies between them
-//! and Tarantool is written again here, as the module does it: a process is its memory, its disk is one log for
-//! everything, clocks differ in time and speed, and every instance knows only what messages say.
+//! The real crates are used: `consensus`, `catalog`, `governor`, `sharding` and `replication`. The layer between them
+//! and Tarantool is reimplemented here to match the module. A process has only volatile state, its disk has one log for
+//! everything, clocks differ in offset and speed, and instances learn about each other only through messages.
 //!
-//! | file | plays |
+//! | file | simulates |
 //! |---|---|
 //! | `world` | the queue of events, and the delivery of messages |
 //! | `raft` | the fiber that drives Raft |
-//! | `office` | the governor on the leader |
-//! | `member` | reports, whom an instance follows, mastership and lease |
-//! | `rows`, `acks` | Tarantool's replication, and the waiting for it |
+//! | `leader` | the governor on the leader |
+//! | `member` | reports, the master that an instance follows, mastership and lease |
+//! | `rows`, `acks` | Tarantool's replication, and waiting for acknowledgements |
 //! | `moves` | both sides of a move of buckets |
-//! | `tiers`, `relocation` | an operator who changes tiers, rules and machines; rows on their way to another tier |
-//! | `tasks`, `roles` | tasks and schedules; roll-outs and the seat of a role |
+//! | `tiers`, `relocation` | an operator who changes tiers, rules and machines; relocation of rows to another tier |
+//! | `tasks`, `roles` | tasks and schedules; roll-outs and the singleton lease of a role |
 //! | `joining` | the start of a process |
 //! | `identity` | the exchange of identities on connections; a founder that loses its data folder |
 //! | `store`, `journal`, `node` | Tarantool's data, its disk, the machine |
-//! | `clients`, `faults`, `recovery` | users, faults, and what is expected when it ends |
+//! | `clients`, `faults`, `recovery` | users, faults, and the checks after the faults end |
 
 mod acks;
 mod clients;

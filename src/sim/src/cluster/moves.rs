@@ -1,5 +1,5 @@
-//! Buckets that change hands: the `sharding` crate's two state machines on the masters of both sides, as the module
-//! drives them. Rows that they store or delete wait for the members in sync like any others.
+//! Bucket moves: drives the two state machines of the `sharding` crate on the masters of both sides, as the module
+//! does. The rows that they store or delete wait for the in-sync members like any others.
 
 use super::acks::Waiting;
 use super::journal::Transaction;
@@ -18,29 +18,29 @@ use sharding::moves::{
 };
 use std::collections::BTreeMap;
 
-/// Keys that changed, in one slice.
+/// Maximum number of changed keys in one slice.
 const CHANGED_MAX: usize = 2;
-/// One slice of this many arrives in part at first.
+/// One in this many slices is truncated on its first delivery.
 const CUT_EVERY: u64 = 5;
 
 /// Keys with their lists, or None where there is nothing.
 pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
 
-/// What was waited for on the members in sync.
+/// A step whose rows wait for the in-sync members.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Wiped,
     Stored(u64),
-    /// The beginning of a slice; the rest did not come.
+    /// The first part of a truncated slice.
     Cut(u64),
     Deleted,
-    /// Rows of a relocation that this machine has sent under this number.
+    /// A batch of relocated rows: the sending machine and the batch number.
     Parcel(u64, u64),
     /// A master's part of a relocation's phase.
     Part(Stage),
 }
 
-/// A move out of here.
+/// A move from this instance.
 pub struct Leaving {
     tenure: Tenure,
     record: Move,
@@ -49,13 +49,13 @@ pub struct Leaving {
     latest: Option<(Pulled<Key>, Rows)>,
 }
 
-/// A move to here.
+/// A move to this instance.
 pub struct Arriving {
     tenure: Tenure,
     record: Move,
     machine: Destination,
     is_busy: bool,
-    /// The last slice that came in part.
+    /// The last slice that was truncated.
     cut: u64,
 }
 
@@ -66,7 +66,7 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// Whether a bucket's key may be read, and written, where the catalog has a move of it.
+    /// Returns whether a key of a moving bucket may be read, and whether it may be written.
     fn permits(&self, record: &Move, process: &Process) -> (bool, bool) {
         let home = process.record().map(|record| &record.replicaset);
         if home == Some(&record.from) {
@@ -77,7 +77,7 @@ impl Moves {
         arriving.map_or((false, false), |one| (one.machine.reads(), one.machine.writes()))
     }
 
-    /// A client wrote a key.
+    /// Records a client's write to a key.
     pub fn wrote(&mut self, key: Key) {
         for one in self.leaving.values_mut().filter(|one| one.keys.contains(&key)) {
             if one.machine.writes() {
@@ -88,7 +88,7 @@ impl Moves {
 }
 
 impl Process {
-    /// Whether a key may be read, and written, on this instance, if it serves at all.
+    /// Returns whether a key may be read, and whether it may be written, provided that this instance serves at all.
     pub fn permits(&self, key: Key) -> (bool, bool) {
         let Some(bucket) = bucket_of(&self.state, key).filter(|_| !self.relocating.is_sealed(&self.state)) else {
             return (false, false);
@@ -108,7 +108,7 @@ impl Process {
     }
 }
 
-/// What the catalog says about a move.
+/// Returns the catalog's view of a move.
 fn view(state: &State, record: &Move) -> MoveView {
     MoveView {
         index: state.index,
@@ -126,7 +126,7 @@ fn keys_of(state: &State, record: &Move) -> Vec<Key> {
 }
 
 impl World {
-    /// The catalog changed on this instance.
+    /// Updates the state machines of the moves after a catalog change.
     pub fn follow_moves(&mut self, number: u64) -> Verdict {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(me) = process.tenure() else {
@@ -169,7 +169,7 @@ impl World {
         commands.into_iter().try_for_each(|(id, command)| self.carry_move_out(number, id, command))
     }
 
-    /// Asks once more for what may have been lost.
+    /// Repeats the requests of moves, which may have been lost.
     pub fn move_on(&mut self, number: u64) -> Verdict {
         let Some(process) = self.process(number) else { return Ok(()) };
         let idle = process.moves.arriving.values().filter(|one| !one.is_busy);
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// The rows of a step are on all members in sync.
+    /// Continues a step whose rows are now on all in-sync members.
     pub fn step_is_safe(&mut self, number: u64, id: MoveId, step: Step, tenure: &Tenure) -> Verdict {
         let Some(process) = self.process(number) else { return Ok(()) };
         if process.tenure().as_ref() != Some(tenure) {
@@ -275,7 +275,7 @@ impl World {
         Ok(())
     }
 
-    /// The destination asks for the next slice.
+    /// Handles the destination's request for the next slice.
     pub fn move_pulled(&mut self, number: u64, from: u64, id: MoveId, pull: &Pull) {
         let Some(process) = self.process(number) else { return };
         let super::node::Process { moves, state, store, .. } = process;
@@ -284,11 +284,11 @@ impl World {
         let keys = &one.keys;
         let mut rows: Rows = Vec::new();
         let row = |key: Key| (key, store.lists.get(&key).cloned());
-        let mut room = 0..CHANGED_MAX;
+        let mut capacity = 0..CHANGED_MAX;
         let answer = one.machine.pull(
             &seen,
             pull,
-            |_| room.next().is_some(),
+            |_| capacity.next().is_some(),
             |reached| {
                 let next = keys.iter().copied().find(|key| reached.is_none_or(|reached| key > reached));
                 rows.extend(next.map(row));
@@ -303,7 +303,7 @@ impl World {
                 }
                 (pulled, rows)
             }
-            // With the rows as they are now.
+            // Resend with the current values of the rows.
             Answer::SendAgain => match &one.latest {
                 Some((pulled, rows)) => (pulled.clone(), rows.iter().map(|(key, _)| row(*key)).collect()),
                 None => return,
@@ -313,7 +313,7 @@ impl World {
         self.send(number, from, Letter::MovePulled { id, pulled, rows });
     }
 
-    /// A slice arrived.
+    /// Handles a slice at the destination.
     pub fn move_answered(&mut self, number: u64, id: MoveId, pulled: &Pulled<Key>, mut rows: Rows) -> Verdict {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
@@ -333,7 +333,7 @@ impl World {
         }
     }
 
-    /// The destination asks whether this side serves the buckets no more.
+    /// Handles the destination's request to confirm that the source has stopped serving the buckets.
     pub fn release_asked(&mut self, number: u64, from: u64, id: MoveId, finish_index: u64) {
         let Some(process) = self.process(number) else { return };
         let is_released = match process.moves.leaving.get(&id) {

@@ -1,4 +1,4 @@
-//! One machine: a clock, a disk that survives, and a process that may run.
+//! A simulated machine: a clock, a disk that survives crashes, and at most one running process.
 
 use super::acks::Acks;
 use super::journal::Journal;
@@ -13,11 +13,11 @@ use model::{Format, InstanceName, RaftId, TierName};
 use replication::Vclock;
 use std::collections::{BTreeMap, VecDeque};
 
-/// A clock that is ahead of the simulated one and runs at a speed of its own.
+/// A machine's clock, with its own offset and speed relative to simulated time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     pub ahead_us: u64,
-    /// How many of its microseconds go by in a second.
+    /// The number of its microseconds per simulated second.
     pub rate_ppm: u64,
 }
 
@@ -45,11 +45,11 @@ pub struct Node {
     pub folder: super::identity::Folder,
     pub disk: Journal<Then>,
     pub run: Run,
-    /// How often a process was started: events for an earlier one are void.
+    /// The number of process starts. Events for an earlier process are ignored.
     pub starts: u64,
     /// The newest format that the build on this machine reads.
     pub reads: Format,
-    /// Until when the process does nothing, as if the machine had stopped it.
+    /// The time until which the process is paused, as by SIGSTOP.
     pub frozen_until_us: u64,
     pub tick_us: u64,
     pub clock: Clock,
@@ -69,7 +69,7 @@ pub struct Joining {
     pub is_copying: bool,
 }
 
-/// What a process does when a write of its is durable.
+/// The action that a process takes once one of its writes is durable.
 #[derive(Clone, Debug)]
 pub enum Then {
     Raft(Box<Written>),
@@ -97,7 +97,7 @@ pub enum Then {
     },
 }
 
-/// What is left to do of a `Ready` when it is on disk.
+/// The remaining work of a `Ready`, to do once it is on disk.
 #[derive(Clone, Debug)]
 pub struct Written {
     pub number: u64,
@@ -109,7 +109,7 @@ pub struct Written {
     pub committed: Vec<consensus::Committed>,
 }
 
-/// What waits for a proposal.
+/// The origin of a proposal, which receives its outcome.
 #[derive(Clone, Debug)]
 pub enum Asker {
     Nobody,
@@ -127,7 +127,7 @@ pub struct Fencing {
     pub until_us: u64,
 }
 
-/// All that is gone with a crash.
+/// The in-memory state of an instance, which a crash loses.
 pub struct Process {
     pub raft: Raft,
     pub raft_id: RaftId,
@@ -135,19 +135,19 @@ pub struct Process {
     pub name: InstanceName,
     /// The catalog as it is published.
     pub state: State,
-    /// What reached the node while the disk was at work, which it waits for.
+    /// Inputs that are queued while the Raft node waits for the disk.
     pub inbox: VecDeque<super::raft::Input>,
     pub is_writing: bool,
     pub commit_seen: u64,
     pub proposals: BTreeMap<u64, (u64, Asker)>,
     pub store: Store,
-    /// The incarnation that the cluster has counted this process as; 0 before.
+    /// The incarnation that the cluster assigned to this process; 0 until then.
     pub incarnation: u64,
     /// Whether it joined and copied its rows in this incarnation.
     pub is_newcomer: bool,
     /// Whether the instance founded the cluster.
     pub is_founder: bool,
-    /// When it announced itself to the cluster, under which call, and what came of it.
+    /// The pending announcement to the cluster: its time, its call id and, once applied, its log index.
     pub announced: Option<(u64, CallId, Option<u64>)>,
     pub is_writable: bool,
     pub lease_end_us: u64,
@@ -158,21 +158,21 @@ pub struct Process {
     /// Whether a change of the master that it follows is under way.
     pub is_changing: bool,
     pub fencing: Option<Fencing>,
-    /// The pull that is under way: its number and since when.
+    /// The pending request for rows: its call id and start time.
     pub pull: Option<(CallId, u64)>,
-    /// When the master last answered.
+    /// The time of the master's last response.
     pub heard_master_us: Option<u64>,
     pub acks: Acks,
     pub moves: Moves,
     pub relocating: super::relocation::Relocating,
     pub tenant: super::roles::Tenant,
-    /// By instances that take themselves for the leader: the report that was told last, and the question that waits for
-    /// news, since when.
+    /// The last report sent to each instance that acts as leader. `pending_reports` has their waiting requests, with
+    /// arrival times.
     pub told: BTreeMap<u64, Observed>,
     pub held: BTreeMap<u64, (CallId, u64)>,
     /// Whether a report of this incarnation said that it is ready.
     pub was_ready: bool,
-    /// Newcomers that were let in and wait for a master to copy.
+    /// Admitted instances that wait for a master to copy from.
     pub placing: Vec<(u64, CallId, InstanceName, u64)>,
     pub office: Option<Office>,
 }
@@ -222,7 +222,7 @@ impl Node {
         !matches!(self.run, Run::Down)
     }
 
-    /// Writes what the first instance of a cluster begins with.
+    /// Writes the initial data of a cluster's first instance.
     pub fn prepare_founding(&mut self) -> Result<(), String> {
         let (_, persist) = consensus::Log::bootstrap(1);
         self.identity.raft_id = Some(1);
@@ -230,13 +230,13 @@ impl Node {
         self.disk.image.raft.write(&crate::disk::Transaction { persist, ..Default::default() })
     }
 
-    /// Ends the process and empties the disk. `replaces` is what the next process says of the data.
+    /// Stops the process and empties the disk. `replaces` is the old UUID that the next process presents when it joins.
     pub fn discard_data(&mut self, replaces: Option<String>) {
         self.identity = Identity { life: self.identity.life + 1, replaces, raft_id: None };
         (self.disk, self.run) = (Journal::default(), Run::Down);
     }
 
-    /// How the instance introduces itself.
+    /// Returns the description with which the instance joins.
     pub fn newcomer(&self) -> Newcomer {
         Newcomer {
             name: name_of(self.number),

@@ -1,5 +1,5 @@
-//! The governor at work on the Raft leader: it asks all instances, has itself confirmed, grants leases, plans and
-//! carries out.
+//! The governor on the Raft leader: it polls all instances, confirms its leadership, grants leases, and plans and
+//! executes steps.
 
 use super::identity::Folder;
 use super::letter::Letter;
@@ -17,35 +17,35 @@ use model::{Format, InstanceName};
 use replication::lease;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An instance that has not answered for this long is asked again.
+/// A report request is repeated after this long without a response.
 const ASK_AGAIN_US: u64 = 500_000;
-/// How long a round may take.
+/// The timeout of a leadership confirmation round.
 const ROUND_US: u64 = 500_000;
-/// How long to wait for the end of a proposal, and of what was asked of other instances that do not answer.
+/// The timeout of a proposal. `REQUEST_US` is that of a request to another instance.
 const STEP_US: u64 = 5_000_000;
 const REQUEST_US: u64 = 250_000;
-/// How often masters are asked for their sizes.
+/// The interval at which masters are asked for their sizes.
 const SURVEY_US: u64 = 500_000;
-/// Steps planned in one go.
+/// Maximum number of steps planned in one call.
 const PLANS_MAX: usize = 20;
 const NS_IN_US: u64 = 1_000;
 
-/// What the governor keeps while it leads, in one term. Times are the leader's.
+/// The governor's state during one term as leader. Times are on the leader's clock.
 #[derive(Debug)]
 pub struct Office {
     term: u64,
-    /// Whether everything that was committed before is known.
+    /// Whether the leader has applied everything that was committed before its term.
     is_ready: bool,
     /// The round under way: its number, and when it began.
     round: Option<(u64, u64)>,
     leader: Leader,
     surveyed_us: u64,
-    /// Questions on their way to instances: their numbers, and when they left.
+    /// Pending report requests by instance: the call id and the send time.
     calls: BTreeMap<InstanceName, (u64, u64)>,
 }
 
 impl World {
-    /// What a leader does again and again.
+    /// Runs the leader's periodic work.
     pub fn govern(&mut self, number: u64) -> Verdict {
         let clock_us = self.clock_of(number);
         let Some(process) = self.process(number) else { return Ok(()) };
@@ -92,7 +92,7 @@ impl World {
         self.put(number, Input::Read(context))
     }
 
-    /// A majority has confirmed that this node leads, since the round began.
+    /// Records that a majority has confirmed this node's leadership as of the start of the round.
     pub fn round_confirmed(&mut self, number: u64, context: u64) {
         let Some(process) = self.process(number) else { return };
         let (is_leader, term) = (process.raft.role() == Role::Leader, process.raft.term());
@@ -109,27 +109,27 @@ impl World {
         let known = process.state.topology.instances.values().filter(|i| i.state != InstanceState::Expelled);
         let known: BTreeSet<InstanceName> = known.map(|instance| instance.name.clone()).collect();
         let Some(office) = &mut process.office else { return };
-        // To this instance itself nothing travels: the round is the stamp.
+        // The leader needs no message for its own lease: the confirmed round is its timestamp.
         let confirmed_us = office.leader.confirmed_at() / NS_IN_US;
         process.lease_end_us = process.lease_end_us.max(lease::end(confirmed_us, lease_us));
         office.leader.retain(|name| known.contains(name));
-        let mut letters = Vec::new();
+        let mut messages = Vec::new();
         for name in known {
             office.leader.observe(&name, clock_us * NS_IN_US);
             if office.calls.get(&name).is_some_and(|(_, at_us)| clock_us < at_us + ASK_AGAIN_US) {
                 continue;
             }
-            let (call, stamp_us) = (first_call + letters.len() as u64, office.leader.stamp(&name));
-            letters.push((number_of(name.as_str()), Letter::Ask { call, stamp_us, lease_us }));
+            let (call, stamp_us) = (first_call + messages.len() as u64, office.leader.stamp(&name));
+            messages.push((number_of(name.as_str()), Letter::Ask { call, stamp_us, lease_us }));
             office.calls.insert(name, (call, clock_us));
         }
-        self.calls += letters.len() as u64;
-        for (to, letter) in letters {
-            self.send(number, to, letter);
+        self.calls += messages.len() as u64;
+        for (to, message) in messages {
+            self.send(number, to, message);
         }
     }
 
-    /// An instance answered.
+    /// Handles an instance's report.
     pub fn reported(&mut self, number: u64, from: u64, call: u64, (report, stamp_us): (Observed, u64)) -> Verdict {
         let clock_us = self.clock_of(number);
         let name = name_of(from);
@@ -143,7 +143,7 @@ impl World {
         Ok(())
     }
 
-    /// Nothing listens there: the process has ended.
+    /// Handles a refused connection, which means that the process has exited.
     pub fn refused(&mut self, number: u64, from: u64, call: u64) {
         let name = name_of(from);
         if let Some(office) = self.office(number)
@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    /// A step was carried out.
+    /// Records the end of a governor step.
     pub fn step_ended(&mut self, number: u64, key: &str, is_done: bool) {
         let now_ns = self.clock_of(number) * NS_IN_US;
         if let Some(office) = self.office(number) {
@@ -198,7 +198,7 @@ impl World {
             Step::Propose(entry) if self.options.defect == Some(Defect::OverlooksSpares) && is_transfer(&entry.op) => {}
             Step::Propose(entry) => {
                 self.report.transfers += u64::from(is_transfer(&entry.op));
-                // One that was deposed since its last beat has heard nobody for long, and Raft refuses what it proposes.
+                // A leader deposed since its last periodic run has stale observations, but Raft rejects its proposals.
                 if self.process(number).is_some_and(|process| process.raft.role() == Role::Leader) {
                     self.check_offline(number, &entry.op)?;
                     self.check_removed(number, &entry.op)?;
@@ -217,8 +217,8 @@ impl World {
             }
             Step::Fence { replicaset, term, instances, reach } => {
                 for instance in instances {
-                    let letter = Letter::Fence { replicaset: replicaset.clone(), term, reach: reach.clone() };
-                    self.send(number, number_of(instance.as_str()), letter);
+                    let message = Letter::Fence { replicaset: replicaset.clone(), term, reach: reach.clone() };
+                    self.send(number, number_of(instance.as_str()), message);
                 }
             }
             Step::ApplySchema { id, instances } => {
@@ -230,7 +230,8 @@ impl World {
         Ok(())
     }
 
-    /// A leader takes an instance for offline: one that has not said so itself must have been silent.
+    /// Checks a proposal to mark an instance offline: unless its own report is the cause, it must have been
+    /// unreachable.
     fn check_offline(&mut self, number: u64, op: &Op) -> Verdict {
         let Op::SetInstanceState { instance, incarnation, state: InstanceState::Offline } = op else { return Ok(()) };
         let Some(process) = self.process(number) else { return Ok(()) };
@@ -240,20 +241,20 @@ impl World {
         if is_set_free || report.is_some_and(|report| report.stray || report.incarnation != Some(*incarnation)) {
             return Ok(());
         }
-        let patience_us = offline_after_us + 2 * ASK_AGAIN_US;
+        let timeout_us = offline_after_us + 2 * ASK_AGAIN_US;
         let suspect = number_of(instance.as_str());
         if !self.is_running(number, suspect) {
             return Ok(());
         }
-        self.promises.accuracy.offline(number, suspect, self.now_us, patience_us)
+        self.promises.accuracy.offline(number, suspect, self.now_us, timeout_us)
     }
 
-    /// A leader removes members from the in-sync set that are online: they must have kept their master waiting.
+    /// Checks a proposal to remove online members from the in-sync set: they must have kept their master waiting.
     fn check_removed(&mut self, number: u64, op: &Op) -> Verdict {
         let Op::SetInSync { replicaset, in_sync, .. } = op else { return Ok(()) };
         let Some(process) = self.process(number) else { return Ok(()) };
         let (topology, settings) = (&process.state.topology, &process.state.settings);
-        let patience_us = settings.count(Setting::OfflineAfterMs) as u64 * 1_000 + 2 * ASK_AGAIN_US;
+        let timeout_us = settings.count(Setting::OfflineAfterMs) as u64 * 1_000 + 2 * ASK_AGAIN_US;
         let Some(before) = topology.replicasets.get(replicaset) else { return Ok(()) };
         let removed = before
             .in_sync
@@ -261,13 +262,13 @@ impl World {
             .filter(|name| topology.instances.get(*name).is_some_and(|member| member.is_online()));
         let removed: Vec<u64> = removed.map(|name| number_of(name.as_str())).collect();
         let now_us = self.now_us;
-        let has_room = |member: &u64| self.nodes.get(member).is_some_and(|node| !node.disk.is_full(now_us));
-        let well: Vec<u64> =
-            removed.into_iter().filter(|member| self.is_running(number, *member)).filter(has_room).collect();
-        well.into_iter().try_for_each(|member| self.promises.accuracy.removed(member, now_us, patience_us))
+        let has_disk_space = |member: &u64| self.nodes.get(member).is_some_and(|node| !node.disk.is_full(now_us));
+        let healthy: Vec<u64> =
+            removed.into_iter().filter(|member| self.is_running(number, *member)).filter(has_disk_space).collect();
+        healthy.into_iter().try_for_each(|member| self.promises.accuracy.removed(member, now_us, timeout_us))
     }
 
-    /// Whether the instance that a leader knows on a machine runs there: not if its folder is lost.
+    /// Whether the instance that a leader knows on a machine is running there. It is not if its folder was lost.
     fn is_running(&self, leader: u64, number: u64) -> bool {
         let Some(node) = self.nodes.get(&number).filter(|node| node.is_up()) else { return false };
         let known =
@@ -280,7 +281,7 @@ fn is_transfer(op: &Op) -> bool {
     matches!(op, Op::Upkeep(catalog::Upkeep::Transfer { .. }))
 }
 
-/// What a leader that is built wrongly makes of what it has observed.
+/// Alters the leader's observations to inject a defect.
 fn distort(instances: &mut BTreeMap<InstanceName, Observed>, defect: Option<Defect>, topology: &Topology) {
     for (name, observed) in instances {
         match defect {
@@ -298,7 +299,7 @@ fn distort(instances: &mut BTreeMap<InstanceName, Observed>, defect: Option<Defe
 }
 
 impl Office {
-    /// Whether this is the answer that is waited for.
+    /// Whether this is the response to the pending request. If so, clears the request.
     fn is_answer(&mut self, name: &InstanceName, call: u64) -> bool {
         self.calls.get(name).is_some_and(|(number, _)| *number == call) && self.calls.remove(name).is_some()
     }

@@ -1,5 +1,5 @@
-//! Raft and the catalog on one instance, driven as the module drives them: one transaction a `Ready`, during which the node
-//! stands still; the catalog is published when it is on disk.
+//! Raft and the catalog on one instance, driven as in the module. Each `Ready` is one transaction, during which the
+//! node is paused, and the catalog is published once it is on disk.
 
 use super::journal::Transaction;
 use super::letter::Letter;
@@ -11,7 +11,7 @@ use catalog::{Entry, Outcome, State};
 use consensus::{Committed, Outgoing, Payload, Ready, Role, describe};
 use model::{Code, Error, Format, RaftId};
 
-/// What others want of the node.
+/// An input for the Raft node.
 #[derive(Clone, Debug)]
 pub enum Input {
     Message(Vec<u8>),
@@ -32,7 +32,7 @@ impl World {
         self.drive(number)
     }
 
-    /// Carries out all that the node wants done, up to the next write.
+    /// Processes the node's inputs and `Ready`s, up to the next disk write.
     pub fn drive(&mut self, number: u64) -> Verdict {
         loop {
             let Some(process) = self.process(number).filter(|process| !process.is_writing) else { return Ok(()) };
@@ -54,7 +54,7 @@ impl World {
         match input {
             Input::Message(bytes) => match raft.step(&bytes) {
                 Err(error) if error.code == Code::Corrupted => return Err(format!("durability: i{number}: {error}")),
-                // A read that reaches a node after it ceased to lead is asked again.
+                // A read that reaches a former leader is retried.
                 Err(error) if !error.message.ends_with("it is a read for the leader") => {
                     return Err(format!("i{number} refuses {}: {error}", describe(&bytes)));
                 }
@@ -109,13 +109,13 @@ impl World {
         Ok(())
     }
 
-    /// Tells the invariants what the node believes.
+    /// Reports the node's leadership and commit index to the invariants.
     fn observe(&mut self, number: u64, ready: &Ready) -> Verdict {
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_in_second_cluster()) else { return Ok(()) };
         let start = node.starts;
         let Some(process) = node.process_mut() else { return Ok(()) };
         let (raft_id, term) = (process.raft_id, process.raft.term());
-        // Only a leader's messages leave before the disk has what they say.
+        // Only a leader sends messages before their contents are durable.
         if !ready.messages.is_empty() {
             self.promises.one_leader.leads(raft_id, start, term)?;
         }
@@ -129,14 +129,14 @@ impl World {
         Ok(())
     }
 
-    /// What a `Ready` wanted written is on disk.
+    /// Finishes a `Ready` whose writes are now on disk.
     pub fn raft_written(&mut self, number: u64, written: Written) -> Verdict {
         let start = self.nodes.get(&number).map_or(0, |node| node.starts);
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
         process.is_writing = false;
         process.raft.persisted(written.number).map_err(text)?;
-        let is_news = written.snapshot.is_some() || !written.committed.is_empty();
+        let has_changes = written.snapshot.is_some() || !written.committed.is_empty();
         if let Some((index, bytes)) = written.snapshot {
             self.load(number, index, &bytes)?;
         }
@@ -163,7 +163,7 @@ impl World {
             self.round_confirmed(number, context);
             self.seat_confirmed(number, context);
         }
-        if is_news {
+        if has_changes {
             self.on_change(number)?;
         }
         Ok(())
@@ -179,7 +179,7 @@ impl World {
         let passed = std::mem::replace(&mut process.proposals, lost);
         self.report.snapshots += 1;
         self.promises.agreement.starts_at(raft_id, index, digest)?;
-        // What became of them is not known: whatever waits finds out by itself.
+        // The outcome of these proposals is unknown; their callers find out from the catalog.
         drop(passed);
         Ok(())
     }
@@ -214,7 +214,7 @@ impl World {
         self.answer_proposal(number, asker, index)
     }
 
-    /// Tells the proposer what came of its proposal.
+    /// Reports the outcome of a proposal to its origin.
     fn answer_proposal(&mut self, number: u64, asker: Asker, index: Option<u64>) -> Verdict {
         match asker {
             Asker::Nobody => {}
@@ -233,7 +233,7 @@ impl World {
         Ok(())
     }
 
-    /// Sends Raft's messages to the instances that have their numbers now.
+    /// Sends Raft messages to the instances that currently have the target Raft ids.
     fn post(&mut self, number: u64, messages: Vec<Outgoing>) {
         for Outgoing { to, bytes, is_snapshot, .. } in messages {
             let target = self.nodes.values().find(|node| node.identity.raft_id == Some(to)).map(|node| node.number);
@@ -262,7 +262,7 @@ pub fn digest(state: &State) -> Result<u64, String> {
     Ok(state.digest().map_err(text)? ^ state.version.rotate_left(32))
 }
 
-/// An instance was sent what its build can not read.
+/// Returns the violation for an instance that received data which its build cannot read.
 fn unreadable(error: Error) -> String {
     format!("format: {error}")
 }

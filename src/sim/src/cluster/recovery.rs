@@ -1,4 +1,4 @@
-//! What is expected of a cluster whose faults have stopped, and the last look at its data.
+//! The conditions that a cluster must reach after the faults stop, and the final checks of its data.
 
 use super::node::Node;
 use super::terms::KEYS;
@@ -8,18 +8,17 @@ use crate::invariants::rest::UNREST_MAX_US;
 use catalog::InstanceState;
 use std::collections::BTreeMap;
 
-/// How long recovery may take. What may come together: a process that could not announce itself and restarts, a
-/// diverged replica that is found out and discards its data and its vote, a copy that got lost, and the elections and
-/// leases between.
+/// The time limit for recovery. It covers a process that restarts after a failed announcement, a diverged replica that
+/// is detected and gives up its data and its vote, a lost copy, and the elections and leases in between.
 const RECOVERY_MAX_US: u64 = 60_000_000;
 
 impl World {
-    /// Tiers may have to be arranged anew first.
+    /// Returns the time limit for recovery, which is longer when tiers may need rebalancing.
     pub fn recovery_max_us(&self) -> u64 {
         RECOVERY_MAX_US + if self.options.has_tiers { UNREST_MAX_US } else { 0 }
     }
 
-    /// Looks whether the cluster has recovered; true when it has, and nothing is missing.
+    /// Returns whether the cluster has recovered, and if so runs the final checks.
     pub fn probe(&mut self) -> Result<bool, String> {
         let missing = self.missing();
         if let Some(healed) = &self.healed {
@@ -43,12 +42,12 @@ impl World {
         Ok(true)
     }
 
-    /// Every key can be written again: clients rest, so that all can come to the same.
+    /// Whether every key has been written since the faults stopped. Clients then pause, so that the replicas converge.
     pub fn is_resting(&self) -> bool {
         self.written_since_heal.len() as u64 == KEYS
     }
 
-    /// What a recovered cluster would have that this one has not.
+    /// Describes the first recovery condition that does not hold yet.
     fn missing(&self) -> Option<String> {
         let Some(leader) = self.leader().and_then(|leader| self.nodes.get(&leader)?.process()) else {
             return Some("there is no leader".into());
@@ -58,7 +57,7 @@ impl World {
             let number = node.number;
             let Some(process) = node.member() else { return Some(format!("i{number} is not a member")) };
             if super::raft::digest(&process.state).ok() != digest {
-                return Some(format!("i{number} has another catalog"));
+                return Some(format!("i{number} has a different catalog"));
             }
             match process.record() {
                 Some(record) if record.is_online() => {}
@@ -79,7 +78,7 @@ impl World {
             return Some(format!("only the keys {:?} of {KEYS} could be written", self.written_since_heal));
         }
         if !leader.state.placement.moves.is_empty() {
-            return Some("buckets are on their way".into());
+            return Some("buckets are still moving".into());
         }
         if let Some(relocation) = &leader.state.placement.relocation {
             return Some(format!("rows are changing their tier: {relocation:?}"));
@@ -97,12 +96,12 @@ impl World {
             return Some(left);
         }
         if !self.is_role_at_rest(&leader.state) {
-            return Some("the role is being deployed, or does not run".into());
+            return Some("the role is being deployed, or is not running".into());
         }
         self.unequal()
     }
 
-    /// Members of a replicaset whose rows are not the same.
+    /// Describes two members of a replicaset whose rows differ, if there are any.
     fn unequal(&self) -> Option<String> {
         let mut first: BTreeMap<_, &Node> = BTreeMap::new();
         for node in self.nodes.values() {
@@ -119,7 +118,7 @@ impl World {
         None
     }
 
-    /// Everything that any client was shown is there, on every member.
+    /// Checks that the masters have all data that any client has seen.
     fn check_lists(&mut self) -> Verdict {
         for key in 0..KEYS {
             let owners: Vec<Vec<u64>> = self
@@ -138,7 +137,7 @@ impl World {
 
 fn why(process: &super::node::Process) -> String {
     format!(
-        "incarnation {}, record {:?}, stray {}, follows {}@{}",
+        "incarnation {}, record {:?}, diverged {}, follows {}@{}",
         process.incarnation,
         process.record().map(|record| record.incarnation),
         process.is_stray,

@@ -1,4 +1,4 @@
-//! Keys on their way to another tier: the catalog's phases and its `Gate`, driven as the module drives them.
+//! Relocation of keys to another tier: drives the catalog's phases and its `Gate` as the module does.
 
 use super::letter::Letter;
 use super::moves::{Rows, Step};
@@ -16,7 +16,7 @@ use sharding::Tenure;
 use std::collections::{BTreeMap, BTreeSet};
 
 const PARCEL_KEYS: usize = 2;
-/// After this, what has had no answer is done again.
+/// A request is repeated after this long without a response.
 const AGAIN_US: u64 = 200_000;
 const SEALED_US: u64 = 600_000;
 
@@ -26,7 +26,7 @@ pub struct Relocating {
     sender: Option<Sender>,
     /// The stage in which this process sealed its keys, and when.
     seal: Option<(Stage, u64)>,
-    /// What it last told the catalog about, and when.
+    /// The stage that this process last reported to the catalog, and when.
     told: Option<(Stage, u64)>,
 }
 
@@ -34,10 +34,10 @@ struct Sender {
     of: (u64, Tenure),
     /// The keys that leave, with their next owners.
     leavers: BTreeMap<Key, ReplicasetName>,
-    /// Those that have never arrived, and those that have changed since they were sent.
+    /// Keys that have not been copied yet. `changed` has those that changed after they were sent.
     uncopied: BTreeSet<Key>,
     changed: BTreeSet<Key>,
-    /// The number of the parcel on its way, its keys, and when it left.
+    /// The batch in flight: its number, its keys and its send time.
     flight: Option<(u64, Vec<Key>, u64)>,
 }
 
@@ -46,14 +46,14 @@ impl Relocating {
         self.seal.zip(state.placement.relocation.as_ref()).is_some_and(|((stage, _), now)| stage == now.stage())
     }
 
-    /// A client wrote a key.
+    /// Records a client's write to a key.
     pub fn wrote(&mut self, key: Key) {
         if let Some(sender) = self.sender.as_mut().filter(|sender| sender.leavers.contains_key(&key)) {
             sender.changed.insert(key);
         }
     }
 
-    /// Whether to tell the catalog of a stage now.
+    /// Whether a stage should be reported to the catalog now.
     fn is_due(&mut self, stage: Stage, now_us: u64) -> bool {
         let is_due = self.told.is_none_or(|(told, at_us)| told != stage || now_us >= at_us + AGAIN_US);
         self.told = if is_due { Some((stage, now_us)) } else { self.told };
@@ -75,7 +75,7 @@ impl Sender {
 }
 
 impl World {
-    /// A master does what the relocation wants of it now.
+    /// Performs a master's next action in the relocation.
     pub fn relocate(&mut self, number: u64) -> Verdict {
         let (now_us, seals) = (self.now_us, self.options.defect != Some(Defect::SwitchesUnsealed));
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return Ok(()) };
@@ -121,10 +121,10 @@ impl World {
         Ok(())
     }
 
-    /// Sends some keys as they are now, unless a parcel is on its way.
+    /// Sends the current values of some keys, unless a batch is in flight.
     fn send_parcel(&mut self, number: u64, home: ReplicasetName) -> Option<()> {
         self.calls += 1;
-        let (now_us, parcel) = (self.now_us, self.calls);
+        let (now_us, batch) = (self.now_us, self.calls);
         let Process { state, relocating, store, .. } = self.process(number)?;
         let Sender { of, leavers, uncopied, changed, flight } = relocating.sender.as_mut()?;
         changed.extend(
@@ -136,21 +136,21 @@ impl World {
         let keys: Vec<Key> = due().filter(|key| leavers.get(key) == Some(to)).take(PARCEL_KEYS).collect();
         let rows = keys.iter().map(|key| (*key, store.lists.get(key).cloned())).collect();
         changed.retain(|key| !keys.contains(key));
-        *flight = Some((parcel, keys, now_us));
+        *flight = Some((batch, keys, now_us));
         let machine = number_of(receiver.instance.as_str());
         let envelope =
-            Envelope { relocation: of.0, from: (home, of.1.clone()), to: (to.clone(), receiver), number: parcel };
+            Envelope { relocation: of.0, from: (home, of.1.clone()), to: (to.clone(), receiver), number: batch };
         self.send(number, machine, Letter::Parcel { envelope: envelope.into(), rows });
         Some(())
     }
 
     pub fn take_parcel(&mut self, number: u64, from: u64, envelope: &Envelope, rows: Rows) {
-        let is_careless = self.options.defect == Some(Defect::StoresLateRows);
+        let stores_late_rows = self.options.defect == Some(Defect::StoresLateRows);
         let is_addressed =
             |process: &&mut Process| process.is_writable && process.tenure().as_ref() == Some(&envelope.to.1);
         let Some(process) = self.process(number).filter(is_addressed) else { return };
         let is_late = process.state.version >= envelope.relocation;
-        if process.relocating.gate.admit(&process.state, envelope).is_ok() || is_careless && is_late {
+        if process.relocating.gate.admit(&process.state, envelope).is_ok() || stores_late_rows && is_late {
             self.change_rows(number, envelope.relocation, Step::Parcel(from, envelope.number), rows);
         }
     }
@@ -164,7 +164,7 @@ impl World {
         self.relocate(number)
     }
 
-    /// All members in sync have what the master had when its part of a stage was done.
+    /// Reports that a master's part of a stage is done and on all in-sync members.
     pub fn say_done(&mut self, number: u64, stage: Stage) -> Verdict {
         let done = |me: &mut Process| {
             Some(Upkeep::PhaseDone { stage, replicaset: me.record()?.replicaset.clone(), tenure: me.tenure()? })

@@ -1,4 +1,4 @@
-//! A role with `place: one` that is deployed again and again: the catalog's roll-outs, and the lease of its seat.
+//! A role with `place: one` that is deployed repeatedly, to exercise the catalog's roll-outs and the singleton lease.
 
 use super::node::{Node, Process};
 use super::raft::Input;
@@ -13,7 +13,7 @@ use model::msgpack::{write_map_len, write_str};
 const ROLE: &str = "only";
 const RENEW_MS: u64 = Tenancy::LEASE_MS / 8;
 
-/// What a process keeps about the seat.
+/// A process's state of the singleton lease.
 #[derive(Default)]
 pub struct Tenant {
     tenancy: Tenancy,
@@ -27,7 +27,7 @@ impl Process {
         seat.filter(|seat| seat.instance == self.name && seat.incarnation == self.incarnation)
     }
 
-    /// What the instance has to say about the roll-out.
+    /// Returns the instance's next step in the roll-out, if it has one.
     fn turn(&self, fails: bool) -> Option<RoleChange> {
         let role = self.state.programs.roles.get(ROLE)?;
         let (rollout, instance) = (role.switching()?, self.name.clone());
@@ -49,7 +49,7 @@ fn change(change: RoleChange) -> Op {
 }
 
 impl World {
-    /// The operator deploys a version, or takes one back.
+    /// Deploys a new version or rolls one back, as an operator would.
     pub fn deploy(&mut self) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         let Some(process) = self.process(leader).filter(|process| process.state.format >= PROGRAMS) else {
@@ -70,7 +70,7 @@ impl World {
         self.propose(leader, change(RoleChange::Deploy { release, settle_ms: 0 }))
     }
 
-    /// An instance takes its turn, and renews its lease.
+    /// Runs an instance's step of the roll-out, and renews its lease.
     pub fn tend_role(&mut self, number: u64) -> Verdict {
         let (now_ms, fails, context) = (self.clock_of(number) / 1_000, self.rng.chance(1, 30), self.calls + 1);
         self.calls = context;
@@ -90,13 +90,13 @@ impl World {
         }
     }
 
-    /// A read through Raft has ended.
+    /// Renews the singleton lease after a read through Raft has completed.
     pub fn seat_confirmed(&mut self, number: u64, context: u64) {
-        let (now_ms, is_hasty) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SitsAtOnce));
+        let (now_ms, skips_wait) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SitsAtOnce));
         let Some(process) = self.process(number).filter(|process| process.tenant.read.0 == context) else { return };
         let (Some(seat), Tenant { tenancy, read }) = (process.seat(), &mut process.tenant) else { return };
         tenancy.confirm(&seat, read.1, now_ms);
-        if is_hasty {
+        if skips_wait {
             tenancy.from_ms = 0;
         }
     }

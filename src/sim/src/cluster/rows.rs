@@ -1,5 +1,5 @@
-//! Rows on their way: a follower asks its master for what it lacks, which acknowledges what it has; the master answers when
-//! it has something on disk.
+//! Row replication. A follower requests the rows that it lacks, which acknowledges those that it has, and the master
+//! responds once it has new rows on disk.
 
 use super::acks::Seen;
 use super::journal::Transaction;
@@ -10,9 +10,9 @@ use super::world::World;
 use crate::invariants::Verdict;
 use replication::Vclock;
 
-/// Rows in one answer.
+/// Maximum number of rows in one response.
 const ROWS_MAX: usize = 20;
-/// A question that was not answered for this long is asked again.
+/// A request is repeated after this long without a response.
 const PULL_US: u64 = 300_000;
 
 impl World {
@@ -28,7 +28,7 @@ impl World {
         self.send(number, master, Letter::Pull { call, uuid, clock });
     }
 
-    /// Asks again where an answer was lost.
+    /// Repeats a request for rows whose response was lost.
     pub fn pull_again(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// A follower asks. An instance that is no member here is turned away.
+    /// Handles a follower's request for rows. Requests from non-members are ignored.
     pub fn pulled(&mut self, number: u64, from: u64, (call, uuid, clock): (CallId, String, Vclock)) -> Verdict {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return Ok(()) };
@@ -49,7 +49,7 @@ impl World {
         self.answer_clients(number)
     }
 
-    /// Sends followers that wait what they lack; all of them get an answer when `is_beat`.
+    /// Sends waiting followers the rows that they lack. With `is_beat`, responds even if there are none.
     pub fn feed(&mut self, number: u64, is_beat: bool) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let super::node::Run::Member(process) = &mut node.run else { return };
@@ -62,12 +62,12 @@ impl World {
                 answers.push((to, Letter::Rows { call, rows }));
             }
         }
-        for (to, letter) in answers {
-            self.send(number, to, letter);
+        for (to, message) in answers {
+            self.send(number, to, message);
         }
     }
 
-    /// Rows arrived.
+    /// Applies rows received from the master.
     pub fn received(&mut self, number: u64, call: CallId, rows: Vec<Row>) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
@@ -83,7 +83,7 @@ impl World {
         self.go_on_fencing(number);
     }
 
-    /// Rows of this instance's own are written: to memory now, to disk soon.
+    /// Writes this instance's own rows: to memory at once, and to disk asynchronously.
     pub fn write_rows(&mut self, number: u64, changes: Vec<Change>, then: Then) -> Option<u64> {
         let process = self.process(number)?;
         let mut rows = Vec::new();
@@ -97,7 +97,7 @@ impl World {
         Some(target)
     }
 
-    /// A newcomer asks for everything. Only a master may give it a number, after it has heard of it.
+    /// Handles a request for a full copy. Only a master that knows the joining instance may assign it a replica number.
     pub fn copy(&mut self, number: u64, to: u64, (call, uuid, index): (CallId, String, u64)) {
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return };
         if process.raft.applied() < index || process.master_term().is_none() {
@@ -109,16 +109,16 @@ impl World {
         if !known.contains(&uuid.as_str()) {
             return;
         }
-        // The number of a member that has left, or discarded its data, is given back.
+        // Free the numbers of members that have left or discarded their data.
         let mut members = process.store.members.clone();
-        let gone = members.extract_if(.., |_, member| !known.contains(&member.as_str()) || *member == uuid);
-        let mut changes: Vec<Change> = gone.map(|(number, _)| Change::Member { number, uuid: None }).collect();
+        let removed = members.extract_if(.., |_, member| !known.contains(&member.as_str()) || *member == uuid);
+        let mut changes: Vec<Change> = removed.map(|(number, _)| Change::Member { number, uuid: None }).collect();
         let free = (1..).find(|number| !members.contains_key(number)).unwrap_or(u32::MAX);
         changes.push(Change::Member { number: free, uuid: Some(uuid.clone()) });
         self.write_rows(number, changes, Then::Copied { to, call, uuid });
     }
 
-    /// The newcomer's number is on disk: it gets the copy.
+    /// Sends the copy, once the joining instance's replica number is on disk.
     pub fn copied(&mut self, number: u64, to: u64, call: CallId, uuid: &str) {
         let Some(node) = self.nodes.get(&number) else { return };
         let mut store = node.disk.image.store.clone();

@@ -1,8 +1,7 @@
 //! The rows of one instance, as Tarantool keeps them: a log of changes, each with the number of the member that wrote
-//! it, and what the log comes to.
+//! it, and the resulting data.
 //!
-//! A key holds a list of the writes to it, in order, so that a client that reads one sees all that came before: the
-//! whole history of a key is in its value.
+//! The value of a key is the ordered list of its writes, so a read returns the key's whole history.
 
 use replication::Vclock;
 use std::collections::BTreeMap;
@@ -34,7 +33,7 @@ pub enum Change {
     Delete {
         key: Key,
     },
-    /// A number is given to a member of the replicaset, or free again.
+    /// Assigns a number to a member of the replicaset, or frees it.
     Member {
         number: u32,
         uuid: Option<String>,
@@ -64,17 +63,17 @@ impl Store {
         store
     }
 
-    /// The next row of this instance.
+    /// Builds the next row of this instance, without applying it.
     pub fn make(&self, change: Change) -> Row {
         Row { number: self.number, lsn: self.written() + 1, change }
     }
 
-    /// How many rows this instance has written of its own.
+    /// The number of rows that this instance has written itself.
     pub fn written(&self) -> u64 {
         self.clock.get(self.number)
     }
 
-    /// Applies a row, unless it is there already: Tarantool goes by the member's number and the row's position.
+    /// Applies a row unless it was applied already, which Tarantool decides by the member's number and the LSN.
     pub fn apply(&mut self, row: &Row) {
         if row.lsn <= self.clock.get(row.number) {
             return;
@@ -91,10 +90,10 @@ impl Store {
         self.log.push(row.clone());
     }
 
-    /// The next rows for a member that has the given ones: in the order of this log, whichever member wrote them.
+    /// Returns the next rows for a member at this vector clock, in log order, whichever member wrote them.
     pub fn beyond(&self, clock: &Vclock, rows_max: usize) -> Vec<Row> {
         let is_new = |row: &&Row| row.lsn > clock.get(row.number);
-        // Mostly little is missing, and it is at the end.
+        // Usually only a few rows at the end of the log are missing.
         let known = self.log.iter().rev().take_while(is_new).count();
         let tail_begins = self.log.len() - known;
         let is_all = known as u64 == self.clock.total().saturating_sub(clock.total());

@@ -1,7 +1,7 @@
 //! Tasks, follow-ups and schedules, by the rules of the crate `tasks`.
 //!
-//! A transaction is one more write in the list of its key, and the world keeps what the key's rows are after it. So
-//! replication, changes of master and moves treat tasks as they treat all writes.
+//! A transaction is one more write in the list of its key, and the simulator stores the key's task rows after that
+//! write. Replication, changes of master and moves therefore treat tasks like any other writes.
 
 use super::store::{Key, WriteId};
 use super::terms::KEYS;
@@ -17,7 +17,8 @@ use tasks::rules::{self, Store};
 use tasks::schedule::{Missed, Plan, Timing};
 use tasks::{Home, Id, MS, Policy, SECOND, Schedule, State, Submission, Task, Worker};
 
-/// The handlers: one transaction that follows up, its follow-up, one that workers claim, and that of schedules.
+/// The handlers: a transactional one that submits a follow-up, that follow-up, one that workers claim, and a scheduled
+/// one.
 const CAUSE: &str = "cause";
 const FOLLOW_UP: &str = "follow-up";
 const CLAIMED: &str = "claimed";
@@ -25,7 +26,7 @@ const TICK: &str = "tick";
 const LEASE_MS: u64 = 700;
 const PERIOD_MS: u64 = 1_500;
 
-/// All that belongs to a key.
+/// The task rows and effects of one key.
 #[derive(Clone, Default)]
 struct Desk {
     rows: BTreeMap<Id, Rc<Task>>,
@@ -33,7 +34,7 @@ struct Desk {
     written_on: Option<ReplicasetName>,
 }
 
-/// What may be done once a transaction is acknowledged.
+/// An action to take once a transaction is acknowledged.
 #[derive(Clone, PartialEq)]
 enum Next {
     Answer(Id),
@@ -48,7 +49,7 @@ pub struct Tasks {
     unacknowledged: BTreeMap<WriteId, Vec<Next>>,
     /// Requests on their way to the masters of keys.
     requests: BTreeMap<Key, Vec<Next>>,
-    /// By the ids of follow-ups.
+    /// For each follow-up, the task that submitted it.
     causes: BTreeMap<Id, Id>,
 }
 
@@ -59,7 +60,7 @@ struct Transaction {
     rng: Rng,
     defect: Option<Defect>,
     has_written: bool,
-    /// What a defect commits by itself.
+    /// The partial state that a defect commits as a separate transaction.
     first_half: Option<Desk>,
     next: Vec<Next>,
 }
@@ -107,7 +108,7 @@ impl Transaction {
         submission.into_task(&policy, home(key), 1, self.now_us, [0, self.random()])
     }
 
-    /// A client submits a task, or one of its last ones again.
+    /// Submits a new task, or resubmits a recent one, as a client would.
     fn submit(&mut self, newest: u64) -> Result<()> {
         let number = newest.saturating_sub(self.rng.range(0, 6));
         let task = self.new_task(if number.is_multiple_of(3) { CAUSE } else { CLAIMED }, self.key, Some(number));
@@ -121,7 +122,7 @@ impl Transaction {
         Plan::new(TICK, schedule.into(), home(self.key))?.fire(self, &Policy::default()).map(drop)
     }
 
-    /// The master does what is due for one row.
+    /// Performs the master's next action for one task row.
     fn attend(&mut self, task: Rc<Task>, causes: &mut BTreeMap<Id, Id>) -> Result<()> {
         match (task.state, task.name.as_str()) {
             (State::Outgoing, _) => self.next.push(Next::Deliver(task)),
@@ -158,7 +159,7 @@ impl World {
         self.nodes.get(&number)?.process()?.store.list(key).iter().rev().find_map(|id| self.tasks.desks.get(id))
     }
 
-    /// The master of some key runs one transaction.
+    /// Runs one task transaction on the master of a random key.
     pub fn work_on_tasks(&mut self) -> Verdict {
         let key = self.rng.range(0, KEYS);
         let Some(number) = self.pick_server(key) else { return Ok(()) };
@@ -172,7 +173,7 @@ impl World {
         if desk.written_on.replace(replicaset.clone()) != Some(replicaset) && defect == Some(Defect::ForgetsKeys) {
             desk.rows.retain(|_, task| task.digest.is_none() || !task.state.is_over());
         }
-        // Times of day differ between machines, and are set back and forth.
+        // Wall clocks differ between machines, and jump back and forth.
         let now_us = self.now_us as i64 + ((number + self.now_us / 4_000_000) % 4) as i64 * SECOND;
         let rng = Rng::new(self.rng.draw());
         let mut tx = Transaction { key, desk, now_us, rng, defect, has_written: false, first_half: None, next: vec![] };
@@ -191,7 +192,7 @@ impl World {
         self.commit(number, tx)
     }
 
-    /// Requests overtake one another, and some come twice.
+    /// Handles a random pending request, so that requests are reordered and sometimes duplicated.
     fn take_request(&mut self, tx: &mut Transaction) -> Verdict {
         let Some(requests) = self.tasks.requests.get_mut(&tx.key).filter(|all| !all.is_empty()) else { return Ok(()) };
         let at = self.rng.range(0, requests.len() as u64) as usize;
@@ -232,7 +233,7 @@ impl World {
         Ok(())
     }
 
-    /// A write is on all members in sync.
+    /// Runs the follow-up actions of a write that is now on all in-sync members.
     pub fn task_is_safe(&mut self, id: WriteId) -> Verdict {
         self.tasks.unacknowledged.remove(&id).into_iter().flatten().try_for_each(|next| self.go_on_with(next))
     }
@@ -247,7 +248,7 @@ impl World {
             Next::Deliver(outgoing) => outgoing.link().ok_or("a follow-up has no destination")?,
             Next::Unlink(id) => *id,
         };
-        // A courier repeats a request only when it got no answer, which takes a fault.
+        // The outbox repeats a request only after a lost response, which requires a fault.
         let (may_repeat, requests) = (!self.is_healed(), self.tasks.requests.entry(to.home as Key).or_default());
         if may_repeat || !requests.contains(&next) {
             requests.push(next);
@@ -255,21 +256,21 @@ impl World {
         Ok(())
     }
 
-    /// What the masters have for all keys; None while one has no master.
+    /// Returns the masters' task data for all keys; None while some key has no master.
     fn desks(&self) -> Option<Vec<Rc<Desk>>> {
         let master = |key| self.nodes.values().find(|node| self.serves(node, key));
         (0..KEYS).map(|key| Some(self.desk(master(key)?.number, key).cloned().unwrap_or_default())).collect()
     }
 
-    /// What is left to do, if anything.
+    /// Describes the unfinished task work, if there is any.
     pub fn tasks_left(&self) -> Option<String> {
         let Some(desks) = self.desks() else { return Some("a key of tasks has no master".into()) };
         let open = desks.iter().flat_map(|desk| desk.rows.values()).filter(is_open).count();
         let requests: usize = self.tasks.requests.values().map(Vec::len).sum();
-        (open + requests > 0).then(|| format!("{open} tasks are not over, and {requests} requests on their way"))
+        (open + requests > 0).then(|| format!("{open} tasks are unfinished, and {requests} requests are in flight"))
     }
 
-    /// The last look at tasks.
+    /// Runs the final checks of tasks and schedules.
     pub fn check_tasks(&mut self) -> Verdict {
         let desks = self.desks().unwrap_or_default();
         for desk in &desks {

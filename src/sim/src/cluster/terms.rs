@@ -1,4 +1,4 @@
-//! What a seed stands for: the cluster's size and settings, and how bad things get.
+//! The parameters that are drawn from a seed: the cluster's size, its settings and the fault rates.
 
 use crate::network::Quality;
 use catalog::TierSpec;
@@ -57,7 +57,8 @@ impl Terms {
         }
     }
 
-    /// The same with machines for a second tier, a busy operator, and spares that step in within a run.
+    /// Adds machines for a second tier, a busier operator, and a replacement delay short enough for spares to be used
+    /// in a run.
     pub fn with_tiers(mut self, rng: &mut Rng) -> Self {
         self.settings.insert("replace_after_s".into(), Value::Integer(rng.range(1, 6) as i64));
         Self { nodes: rng.range(5, 9), operator_every_us: 700_000, faults_every_us: 2 * self.faults_every_us, ..self }

@@ -1,4 +1,4 @@
-//! A cluster of two tiers: where its machines and keys are, how large its buckets, and what its operator changes.
+//! A cluster of two tiers: the placement of its machines and keys, its bucket sizes, and the operator's changes.
 
 use super::node::{Node, name_of};
 use super::store::Key;
@@ -26,7 +26,7 @@ pub fn bucket_by(tiering: &Tiering, key: Key) -> BucketId {
     sharding::bucket_in(tiering.tier_of(&Value::Integer(key as i64)), key)
 }
 
-/// None before the cluster is founded.
+/// Returns the bucket of a key; None before the cluster is founded.
 pub fn bucket_of(state: &State, key: Key) -> Option<BucketId> {
     match state.schema.tables.get(TABLE).and_then(|table| table.location.present.as_ref()) {
         Some(tiering) => Some(bucket_by(tiering, key)),
@@ -52,9 +52,9 @@ impl World {
         }
     }
 
-    /// What the masters that serve say of their buckets. The larger a key, the more it weighs.
+    /// Returns the bucket sizes that the serving masters report. A key's size grows with its number.
     pub fn censuses(&self) -> Vec<(ReplicasetName, Census)> {
-        let census = |node: &Node| {
+        let size_report = |node: &Node| {
             let process = node.member().filter(|it| it.state.has_tiers() && it.serves(self.clock_of(node.number)))?;
             let (state, home) = (&process.state, &process.replicaset()?.name);
             let map = state.placement.map(&node.tier)?;
@@ -67,10 +67,10 @@ impl World {
             let cells = map.owned_by(home).flat_map(|range| Grid::new(map.buckets()).split(range.buckets));
             Some((home.clone(), Census { readings: cells.map(reading).collect(), ..Census::default() }))
         };
-        self.nodes.values().filter_map(census).collect()
+        self.nodes.values().filter_map(size_report).collect()
     }
 
-    /// The operator makes the tier and the table, and starts machines that were expelled anew.
+    /// Creates the second tier and the table, and restarts expelled machines without data, as an operator would.
     pub fn keep_house(&mut self, leader: u64) -> Verdict {
         let Some(state) = self.process(leader).map(|process| process.state.clone()).filter(State::has_tiers) else {
             return Ok(());
@@ -90,8 +90,8 @@ impl World {
         if self.is_healed() && state.settings.count(Setting::MinInSync) > 1 {
             self.propose(leader, Op::PutSetting { name: Setting::MinInSync.name().into(), value: Value::Integer(1) })?;
         }
-        for gone in state.topology.instances.values().filter(|one| one.state == InstanceState::Expelled) {
-            let Some(node) = self.nodes.values_mut().find(|node| node.uuid() == gone.uuid) else { continue };
+        for expelled in state.topology.instances.values().filter(|one| one.state == InstanceState::Expelled) {
+            let Some(node) = self.nodes.values_mut().find(|node| node.uuid() == expelled.uuid) else { continue };
             node.discard_data(None);
             let number = node.number;
             self.report.expulsions += 1;
@@ -100,7 +100,8 @@ impl World {
         Ok(())
     }
 
-    /// The instance whose place a machine without data takes: its former self if it lost its folder, or one that is down.
+    /// Returns the instance that a machine without data replaces: its old identity if it lost its folder, or one that
+    /// is down.
     pub fn predecessor(&self, number: u64) -> Option<InstanceName> {
         let new = self.nodes.get(&number).filter(|node| node.identity.life > 0 && node.identity.replaces.is_none())?;
         if new.folder == super::identity::Folder::Replacing {
@@ -109,7 +110,7 @@ impl World {
         self.nodes.values().find(|old| !old.is_up() && old.tier == new.tier).map(|old| name_of(old.number))
     }
 
-    /// The operator wants something placed otherwise; the catalog refuses much of it.
+    /// Proposes a random placement change. The catalog rejects many of them.
     pub fn change_placement(&mut self) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         let (tier, rule) = (TIERS[self.rng.range(0, 2) as usize].into(), self.rng.range(0, 2));

@@ -1,4 +1,4 @@
-//! The run: one queue of events in the order of the simulated clock, and the delivery of messages between machines.
+//! The event loop of the cluster simulation: processes events in the order of simulated time, and delivers messages.
 
 use super::journal::Transaction;
 use super::letter::Letter;
@@ -20,16 +20,16 @@ use governor::Follows;
 use model::Format;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often every instance looks after what has no event.
+/// The interval of each instance's periodic work.
 pub const BEAT_US: u64 = 50_000;
-/// How often the second phase looks whether the cluster has recovered.
+/// The interval at which the second phase checks whether the cluster has recovered.
 const PROBE_US: u64 = 200_000;
-/// A write to disk that takes longer is trouble, which may keep a master waiting for too long.
+/// A disk write that takes longer counts as a stall, which may keep a master waiting for too long.
 const STALL_US: u64 = 100_000;
-/// How often some master has a transaction of tasks.
+/// The mean interval between task transactions.
 const TASK_US: u64 = 10_000;
 
-/// What a run was like.
+/// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// A digest of the run: equal for equal runs.
@@ -45,17 +45,17 @@ pub struct Report {
     pub crashes: u64,
     pub snapshots: u64,
     pub member_changes: u64,
-    /// How often an instance began to take writes as the master of a term.
+    /// The number of times that an instance began to accept writes as the master of a term.
     pub masters: u64,
-    /// How often a diverged instance discarded its data.
+    /// The number of times that a diverged instance discarded its data.
     pub wipes: u64,
-    /// Moves of buckets that came to their end.
+    /// Completed bucket moves.
     pub moves: u64,
     /// Tasks that are done in the end.
     pub tasks: u64,
     /// Steps that instances proposed in roll-outs.
     pub turns: u64,
-    /// How often a source sealed its rows for another tier.
+    /// The number of times that a source sealed its rows for a relocation.
     pub seals: u64,
     /// Instances that were sent to another replicaset, and that left the cluster.
     pub transfers: u64,
@@ -84,7 +84,8 @@ pub enum Event {
         start: u64,
         input: Input,
     },
-    /// A message arrives, on a connection with that start of the process there; Raft's messages find any.
+    /// A message arrives. `start` is the process start that its connection belongs to; None for Raft messages, which
+    /// any process accepts.
     Deliver {
         from: u64,
         to: u64,
@@ -105,7 +106,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// The machine whose process it happens to.
+    /// The machine whose process handles the event.
     fn number(&self) -> Option<u64> {
         match self {
             Event::Tick { number, .. }
@@ -118,7 +119,7 @@ impl Event {
     }
 }
 
-/// All promises of a run that are checked step by step.
+/// All invariants of a run that are checked step by step.
 #[derive(Default)]
 pub struct Promises {
     pub one_leader: OneLeader,
@@ -147,13 +148,13 @@ pub struct World {
     pub trace: Trace,
     pub report: Report,
     pub queue: Queue<Event>,
-    /// The numbers of requests, writes and rounds given out.
+    /// The last id assigned to a request, write or round.
     pub calls: u64,
     pub changes_of_master: u64,
     pub wipes: u64,
-    /// How often each rule of the governor had something done.
+    /// The number of steps that each rule of the governor produced.
     pub steps: BTreeMap<&'static str, u64>,
-    /// The terms of the masters that newcomers copy.
+    /// For each joining instance, the term of the master that it copies from.
     pub joined_in: BTreeMap<u64, u64>,
     /// Keys of which a write was acknowledged since the faults stopped.
     pub written_since_heal: BTreeSet<Key>,
@@ -161,7 +162,7 @@ pub struct World {
     pub tasks: super::tasks::Tasks,
 }
 
-/// Runs a seed to its end. Errors: the first promise that was broken.
+/// Runs a seed to its end. Errors: the first invariant violation.
 pub fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(options);
     world.live().map_err(|what| {
@@ -217,10 +218,10 @@ impl World {
                 return Ok(());
             }
         }
-        Err("nothing happens any more".into())
+        Err("the event queue is empty".into())
     }
 
-    /// The first instance bootstraps, the others ask to join.
+    /// Creates and starts all machines. The first bootstraps the cluster, and the others ask to join.
     fn found_cluster(&mut self) -> Verdict {
         for number in 1..=self.terms.nodes {
             let clock =
@@ -266,7 +267,7 @@ impl World {
         self.queue.schedule(now_us + 1_000, Event::Beat { number, start });
     }
 
-    /// Frozen processes find everything when they wake up.
+    /// Returns the time until which an event must be postponed because its process is frozen.
     fn frozen_until(&self, event: &Event) -> Option<u64> {
         let node = self.nodes.get(&event.number()?)?;
         Some(node.frozen_until_us).filter(|until_us| *until_us > self.now_us && node.is_up())
@@ -280,7 +281,7 @@ impl World {
         self.nodes.get(&number).is_some_and(|node| node.is_up() && node.starts == start)
     }
 
-    /// True when the run is over.
+    /// Handles an event. Returns true when the run is over.
     fn happen(&mut self, event: Event) -> Result<bool, String> {
         match event {
             Event::Tick { number, start } if self.is_current(number, start) => {
@@ -319,7 +320,7 @@ impl World {
         Ok(false)
     }
 
-    /// What happens again and again; clients go on when the faults have stopped.
+    /// Runs and reschedules a recurring event. Only clients continue after the faults have stopped.
     fn again(&mut self, event: Event) -> Verdict {
         let every_us = match event {
             Event::Fault => self.terms.faults_every_us,
@@ -341,7 +342,7 @@ impl World {
         }
     }
 
-    /// What an instance looks after all the while.
+    /// Runs an instance's periodic work.
     fn beat(&mut self, number: u64, start: u64) -> Verdict {
         self.queue.schedule(self.now_us + BEAT_US, Event::Beat { number, start });
         self.notice_second_cluster()?;
@@ -366,7 +367,7 @@ impl World {
         self.begin_anew_if_possible(number)
     }
 
-    /// The oldest write of the instance is on disk.
+    /// Handles the completion of the instance's oldest disk write.
     fn synced(&mut self, number: u64) -> Verdict {
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let then = node.disk.sync()?;
@@ -409,55 +410,55 @@ impl World {
         self.queue.schedule(durable_us, Event::Synced { number, start });
     }
 
-    pub fn send(&mut self, from: u64, to: u64, letter: Letter) {
-        self.send_out(from, to, letter);
+    pub fn send(&mut self, from: u64, to: u64, message: Letter) {
+        self.send_out(from, to, message);
     }
 
     /// Sends a message; returns whether it will arrive.
-    pub fn send_out(&mut self, from: u64, to: u64, letter: Letter) -> bool {
-        let is_raft = matches!(letter, Letter::Raft { .. });
+    pub fn send_out(&mut self, from: u64, to: u64, message: Letter) -> bool {
+        let is_raft = matches!(message, Letter::Raft { .. });
         let start = self.nodes.get(&to).map(|node| node.starts).filter(|_| !is_raft);
         let mut arrivals = match from == to {
             true => vec![self.now_us + 1],
             false => self.network.arrivals(&mut self.rng, from, to, self.now_us),
         };
-        if !letter.may_be_doubled() {
+        if !message.may_be_doubled() {
             arrivals.truncate(1);
         }
         let is_sent = !arrivals.is_empty();
         for at_us in arrivals {
             let caller = self.introduction(from);
-            self.queue.schedule(at_us, Event::Deliver { from, to, start, caller, letter: letter.clone() });
+            self.queue.schedule(at_us, Event::Deliver { from, to, start, caller, letter: message.clone() });
         }
         is_sent
     }
 
-    fn deliver(&mut self, from: u64, to: u64, start: Option<u64>, letter: Letter) -> Verdict {
-        self.trace.note(self.now_us, to, &[letter.kind(), from as u8]);
+    fn deliver(&mut self, from: u64, to: u64, start: Option<u64>, message: Letter) -> Verdict {
+        self.trace.note(self.now_us, to, &[message.kind(), from as u8]);
         let Some(node) = self.nodes.get_mut(&to) else { return Ok(()) };
-        if let Letter::Placed { call, place } = letter {
+        if let Letter::Placed { call, place } = message {
             return self.placed(to, call, place);
         }
-        if let Letter::Copied { call, store } = letter {
+        if let Letter::Copied { call, store } = message {
             return self.took_copy(to, from, call, *store);
         }
         let is_current = start.is_none_or(|start| start == node.starts);
         if node.process().is_none() || !is_current {
-            // Nothing listens, or not the process that the connection was to: an instance that asks is told.
-            if let Letter::Ask { call, .. } = letter
+            // The connection's process has exited. If none is running, a report request gets "connection refused".
+            if let Letter::Ask { call, .. } = message
                 && !node.is_up()
             {
                 self.send(to, from, Letter::Refused { call });
             }
             return Ok(());
         }
-        self.open(from, to, letter)
+        self.open(from, to, message)
     }
 
-    /// A member reads a message.
-    fn open(&mut self, from: u64, to: u64, letter: Letter) -> Verdict {
-        match letter {
-            // The instance there now may have another number: it discarded what the message is about.
+    /// Dispatches a message to its handler on a member.
+    fn open(&mut self, from: u64, to: u64, message: Letter) -> Verdict {
+        match message {
+            // The instance may have discarded its data and rejoined under another Raft id.
             Letter::Raft { to: raft_id, .. } if self.process(to).is_none_or(|process| process.raft_id != raft_id) => {
                 Ok(())
             }
@@ -497,7 +498,7 @@ impl World {
                 if let Some((at_us, asked, None)) = process.announced
                     && asked == call
                 {
-                    // Nothing happened: the instance announces itself again.
+                    // If the proposal was not applied, the instance announces itself again.
                     process.announced = index.map(|index| (at_us, asked, Some(index)));
                 }
                 Ok(())

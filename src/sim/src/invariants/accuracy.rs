@@ -1,17 +1,17 @@
-//! No instance is taken for offline that can be heard: a detector that suspects the living has masters change for
-//! nothing, and passes over those that should be asked (Chandra and Toueg, "Unreliable failure detectors for reliable
-//! distributed systems", 1996: accuracy).
+//! No reachable instance is marked offline. False suspicions cause needless changes of master, and exclude members that
+//! should be consulted (Chandra and Toueg, "Unreliable failure detectors for reliable distributed systems", 1996:
+//! accuracy).
 
 use super::Verdict;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Accuracy {
-    /// Since when the links are whole, lose nothing and are quick; None while they are not.
+    /// The time since which all links are up, lossless and fast; None while they are not.
     links_fine_us: Option<u64>,
-    /// Until when something was wrong with each machine: it was down, or frozen.
+    /// For each machine, the time until which it was down or frozen.
     disturbed_us: BTreeMap<u64, u64>,
-    /// Until when some disk was full or stalled: nobody is offline for that, but writes wait.
+    /// The time until which some disk was full or stalled. That makes no instance offline, but it delays writes.
     disk_until_us: u64,
 }
 
@@ -29,30 +29,32 @@ impl Accuracy {
         self.disk_until_us = self.disk_until_us.max(until_us);
     }
 
-    /// A leader takes a machine for offline, which has said nothing that speaks against it. One of them must have been in
-    /// trouble within `patience_us`, or the links.
-    pub fn offline(&self, leader: u64, number: u64, now_us: u64, patience_us: u64) -> Verdict {
+    /// Checks a leader's decision to mark a machine offline that did not ask for it. The leader, the machine or the
+    /// links must have had a fault within `timeout_us`.
+    pub fn offline(&self, leader: u64, number: u64, now_us: u64, timeout_us: u64) -> Verdict {
         let disturbed_us = |number: u64| self.disturbed_us.get(&number).copied().unwrap_or(0);
-        match self.fine_ms(disturbed_us(leader).max(disturbed_us(number)), now_us, patience_us) {
-            Some(ms) => Err(format!("accuracy: i{leader} takes i{number} for offline, and both were well for {ms} ms")),
+        match self.fine_ms(disturbed_us(leader).max(disturbed_us(number)), now_us, timeout_us) {
+            Some(ms) => Err(format!("accuracy: i{leader} marks i{number} offline, but both were healthy for {ms} ms")),
             None => Ok(()),
         }
     }
 
-    /// A member is removed from the in-sync set because its master waits for it. Whom it follows is a leader's to say, so any
-    /// machine may have been in trouble.
-    pub fn removed(&self, member: u64, now_us: u64, patience_us: u64) -> Verdict {
+    /// Checks the removal of a lagging member from the in-sync set. The leader tells a member which master to follow,
+    /// so a recent fault on any machine justifies it.
+    pub fn removed(&self, member: u64, now_us: u64, timeout_us: u64) -> Verdict {
         let disturbed_us = self.disturbed_us.values().copied().max().unwrap_or(0);
-        match self.fine_ms(disturbed_us.max(self.disk_until_us), now_us, patience_us) {
-            Some(ms) => Err(format!("accuracy: i{member} is waited for, and all were well for {ms} ms")),
+        match self.fine_ms(disturbed_us.max(self.disk_until_us), now_us, timeout_us) {
+            Some(ms) => {
+                Err(format!("accuracy: i{member} is removed from the in-sync set, but all were healthy for {ms} ms"))
+            }
             None => Ok(()),
         }
     }
 
-    /// For how long the links, and what was in trouble until then, have been well; None when it is no longer than `patience_us`.
-    fn fine_ms(&self, disturbed_us: u64, now_us: u64, patience_us: u64) -> Option<u64> {
+    /// Returns the time since the last link fault and since `disturbed_us`; None if it does not exceed `timeout_us`.
+    fn fine_ms(&self, disturbed_us: u64, now_us: u64, timeout_us: u64) -> Option<u64> {
         let fine_us = self.links_fine_us?.max(disturbed_us);
-        (now_us > fine_us + patience_us).then(|| (now_us - fine_us) / 1000)
+        (now_us > fine_us + timeout_us).then(|| (now_us - fine_us) / 1000)
     }
 }
 
@@ -61,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_well_for_long_can_not_be_offline() {
+    fn marking_a_healthy_instance_offline_is_detected() {
         let mut invariant = Accuracy::default();
         invariant.offline(1, 2, 5000, 1000).unwrap();
         invariant.links(true, 5000);

@@ -1,29 +1,30 @@
-//! What any client was shown is never lost, and no client is shown less later: reads and acknowledged writes of a key
-//! are linearizable (Herlihy and Wing, 1990).
+//! Data that a client has seen is never lost, and no later client sees less: reads and acknowledged writes of a key are
+//! linearizable (Herlihy and Wing, 1990).
 //!
-//! A key is a list of its writes (Kingsbury and Alvaro, "Elle", 2020: an answer shows all that came before it). So all that
-//! was shown of a key is a prefix of the longest, and an operation shows at least what was shown before it began.
+//! The value of a key is the list of its writes (Kingsbury and Alvaro, "Elle", 2020), so a result reveals its whole
+//! history. Every result must be a prefix of the longest one, and at least as long as any result returned before the
+//! operation began.
 
 use super::Verdict;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Acknowledged {
-    /// By key, the longest list that any client was shown.
+    /// By key, the longest list returned to any client.
     shown: BTreeMap<u64, Vec<u64>>,
 }
 
 impl Acknowledged {
-    /// An operation begins: it must show no less than the returned number of writes.
+    /// Returns the minimum number of writes that an operation starting now must see.
     pub fn floor(&self, key: u64) -> usize {
         self.shown.get(&key).map_or(0, Vec::len)
     }
 
-    /// An operation that began at `floor` is answered with this list; a write's own is the last in it.
+    /// Checks the result of an operation that began at `floor`. A write is the last element of its own result.
     pub fn shows(&mut self, key: u64, floor: usize, list: &[u64]) -> Verdict {
         if list.len() < floor {
             return Err(format!(
-                "acknowledged: key {key} shows {} writes, {floor} were shown before it was asked",
+                "acknowledged: key {key} shows {} writes, {floor} were shown before the operation began",
                 list.len()
             ));
         }
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_and_stale_and_swapped_writes_are_noticed() {
+    fn lost_and_stale_and_swapped_writes_are_detected() {
         let mut invariant = Acknowledged::default();
         let early = invariant.floor(7);
         invariant.shows(7, 0, &[1, 2, 3]).unwrap();

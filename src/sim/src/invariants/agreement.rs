@@ -1,5 +1,5 @@
-//! State machine safety: what one instance applies at an index, every instance applies there, each exactly once and in
-//! order, and the states that come of it are equal (Ongaro, figure 3.2).
+//! State machine safety: all instances apply the same entry at each index, exactly once and in order, and reach equal
+//! states (Ongaro, figure 3.2).
 
 use super::Verdict;
 use consensus::Position;
@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Agreement {
-    /// Index -> (term, digest of the state behind it), by the instance that came first.
+    /// Index -> (term, digest of the state after the entry), from the first instance that applied it.
     applied: BTreeMap<u64, (u64, u64)>,
-    /// Where each running instance is.
+    /// The last applied index of each running instance.
     last: BTreeMap<RaftId, u64>,
 }
 
 impl Agreement {
-    /// An instance starts, from its disk or from a snapshot, with a state as of `index`.
+    /// Checks the state as of `index` with which an instance starts, from its disk or from a snapshot.
     pub fn starts_at(&mut self, raft_id: RaftId, index: u64, digest: u64) -> Verdict {
         self.last.insert(raft_id, index);
         match self.applied.get(&index) {
             Some((_, known)) if *known != digest => {
-                Err(format!("agreement: {raft_id} starts with another state at {index} than the others had"))
+                Err(format!("agreement: {raft_id} starts with a different state at {index} than the others had"))
             }
             _ => Ok(()),
         }
@@ -39,7 +39,7 @@ impl Agreement {
                 position.term, position.index
             )),
             (_, other) if other != digest => {
-                Err(format!("agreement: {raft_id} has another state after {} than the others", position.index))
+                Err(format!("agreement: {raft_id} has a different state after {} than the others", position.index))
             }
             _ => Ok(()),
         }
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_repetitions_other_entries_and_other_states_are_noticed() {
+    fn gaps_repeats_and_differing_entries_or_states_are_detected() {
         let mut invariant = Agreement::default();
         invariant.starts_at(1, 4, 40).unwrap();
         invariant.applies(1, at(5, 1), 50).unwrap();
@@ -68,7 +68,7 @@ mod tests {
         assert!(other(4, at(6, 1), 60).is_err(), "a gap");
         assert!(other(5, at(5, 1), 50).is_err(), "again");
         assert!(other(4, at(5, 2), 50).is_err(), "another entry");
-        assert!(other(4, at(5, 1), 51).is_err(), "another state");
+        assert!(other(4, at(5, 1), 51).is_err(), "a different state");
         assert!(invariant.starts_at(2, 5, 51).is_err());
         invariant.starts_at(2, 5, 50).unwrap();
     }

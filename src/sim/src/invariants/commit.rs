@@ -1,5 +1,5 @@
-//! Log matching up to commit: once any node counts an index as committed, every node that does has the entry of the same
-//! term there (Ongaro, figure 3.2, "log matching" and "leader completeness").
+//! Log matching up to the commit index: all nodes that consider an index committed have an entry of the same term there
+//! (Ongaro, figure 3.2, "log matching" and "leader completeness").
 
 use super::Verdict;
 use consensus::Position;
@@ -7,7 +7,7 @@ use model::RaftId;
 
 #[derive(Debug, Default)]
 pub struct Commit {
-    /// `terms[index]`; 0 where no node has said anything yet.
+    /// The term of the committed entry at each index; 0 until a node reports it.
     terms: Vec<u64>,
 }
 
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_entries_at_one_index_are_noticed() {
+    fn two_entries_at_one_index_are_detected() {
         let mut invariant = Commit::default();
         invariant.committed(1, Position { index: 7, term: 2 }).unwrap();
         invariant.committed(2, Position { index: 7, term: 2 }).unwrap();

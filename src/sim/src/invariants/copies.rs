@@ -1,4 +1,5 @@
-//! Rows never have fewer copies than they could: none that they need is set free, and no spare idles while they lack one.
+//! Rows have as many copies as possible: no needed replica is transferred away, and no spare idles while a copy is
+//! missing.
 
 use super::Verdict;
 use catalog::{Instance, Op, Replicaset, State, Upkeep};
@@ -12,7 +13,7 @@ fn lacks_copies(state: &State, replicaset: &Replicaset) -> bool {
 }
 
 impl Copies {
-    /// An operation has led to this catalog.
+    /// Checks the catalog state after an operation was applied.
     pub fn after(&self, op: &Op, state: &State) -> Verdict {
         let Op::Upkeep(Upkeep::Transfer { instance, .. }) = op else { return Ok(()) };
         let home =
@@ -23,7 +24,7 @@ impl Copies {
         }
     }
 
-    /// The governor has nothing left to do.
+    /// Checks the catalog state once the governor has nothing left to do.
     pub fn at_rest(&self, state: &State) -> Verdict {
         let topology = &state.topology;
         let is_spare = |one: &&Instance| one.is_online() && one.stays() && !state.placement.holds_rows(&one.replicaset);

@@ -1,5 +1,5 @@
-//! Nothing applied is lost: an instance comes back with at least what its disk had reported durable, and in the end every
-//! member has every write that was ever acknowledged.
+//! Nothing applied is lost: an instance restarts with at least the data that its disk reported durable, and in the end
+//! every member has every acknowledged write.
 
 use super::Verdict;
 use model::RaftId;
@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Durability {
-    /// The last index that each instance was told to be durable.
+    /// The last index that each instance's disk reported durable.
     durable: BTreeMap<RaftId, u64>,
-    /// How many commands the state had to hold for the last write that was acknowledged.
+    /// The number of commands up to and including the last acknowledged write.
     acknowledged: u64,
 }
 
@@ -27,12 +27,12 @@ impl Durability {
         }
     }
 
-    /// A write was acknowledged that stands at `place` of all commands, from 0.
-    pub fn acknowledges(&mut self, place: u64) {
-        self.acknowledged = self.acknowledged.max(place + 1);
+    /// Records an acknowledged write; `ordinal` is its position among all commands, from 0.
+    pub fn acknowledges(&mut self, ordinal: u64) {
+        self.acknowledged = self.acknowledged.max(ordinal + 1);
     }
 
-    /// A member that has caught up holds the given number of commands.
+    /// Checks that a caught-up member, which has applied `version` commands, has all acknowledged writes.
     pub fn ends_with(&self, raft_id: RaftId, version: u64) -> Verdict {
         match version < self.acknowledged {
             true => Err(format!("durability: {raft_id} has {version} of {} acknowledged writes", self.acknowledged)),
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_missing_is_noticed() {
+    fn lost_writes_are_detected() {
         let mut invariant = Durability::default();
         invariant.made_durable(1, 10);
         invariant.restarts_with(1, 10).unwrap();

@@ -1,5 +1,5 @@
-//! A replicaset that has rows has a member in sync, its master among them; else none could take over without
-//! losing writes (Lin et al., "PacificA: replication in log-based distributed storage systems", 2008).
+//! A replicaset with rows has a non-empty in-sync set that includes its master. Otherwise no member could take over
+//! without losing writes (Lin et al., "PacificA: replication in log-based distributed storage systems", 2008).
 
 use super::Verdict;
 use catalog::topology::Topology;
@@ -9,12 +9,12 @@ use model::ReplicasetName;
 pub struct InSync;
 
 impl InSync {
-    /// The catalog has come to this.
+    /// Checks the topology after a catalog change.
     pub fn stands(&self, topology: &Topology, is_spare: impl Fn(&ReplicasetName) -> bool) -> Verdict {
         for replicaset in topology.replicasets.values().filter(|replicaset| replicaset.master_term > 0) {
             let name = &replicaset.name;
             if replicaset.in_sync.is_empty() && !is_spare(name) {
-                return Err(format!("in_sync: nobody of {name} is in sync in term {}", replicaset.master_term));
+                return Err(format!("in_sync: no member of {name} is in sync in term {}", replicaset.master_term));
             }
             if let Some(master) = replicaset.master.as_ref().filter(|master| !replicaset.in_sync.contains(*master)) {
                 return Err(format!("in_sync: {master}, the master of {name}, is not in sync"));
@@ -31,7 +31,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_replicaset_without_anybody_in_sync_is_noticed() {
+    fn a_replicaset_without_in_sync_members_is_detected() {
         let instance = Newcomer {
             name: "i1".into(),
             uuid: "00000000-0000-0000-0000-000000000001".into(),
@@ -52,6 +52,6 @@ mod tests {
         topology.replicasets.values_mut().for_each(|replicaset| replicaset.in_sync.clear());
         assert!(InSync.stands(&topology, |_| false).is_err());
         topology.replicasets.values_mut().for_each(|replicaset| _ = replicaset.in_sync.insert("i2".into()));
-        assert!(InSync.stands(&topology, |_| false).is_err(), "the master is not");
+        assert!(InSync.stands(&topology, |_| false).is_err(), "the master is not in sync");
     }
 }

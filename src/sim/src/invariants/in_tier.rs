@@ -1,4 +1,4 @@
-//! A row lies in the tier that its rule names, and in another only while it is on its way from or to that one.
+//! A row is stored in the tier that its rule names, and in another tier only while it is being relocated.
 
 use super::Verdict;
 use model::{Table, TierName, Value};
@@ -7,7 +7,7 @@ use model::{Table, TierName, Value};
 pub struct InTier;
 
 impl InTier {
-    /// A master in this tier, which knows the table so, has a row with this key.
+    /// Checks that a master in `tier`, with this definition of the table, may store a row with this key.
     pub fn stores(&self, tier: &TierName, table: &Table, key: u64) -> Verdict {
         let (location, value) = (&table.location, Value::Integer(key as i64));
         let allowed: Vec<&TierName> = match &location.present {

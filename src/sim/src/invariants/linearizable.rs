@@ -1,40 +1,38 @@
-//! Reads and writes look as if each happened at one moment between its call and its answer (Herlihy and Wing, 1990).
+//! Each read and write appears to take effect at one instant between its call and its return (Herlihy and Wing, 1990).
 //!
-//! All states are prefixes of one list of commands (`agreement`), so a moment is a length of that list. An operation that is
-//! called after another was answered must come at a later length; checking that against the greatest length answered so
-//! far is checking the whole history.
+//! All states are prefixes of one list of commands (`agreement`), so an instant is a length of that list. An operation
+//! called after another has returned must not see a shorter list. Comparing with the greatest length returned so far
+//! therefore checks the whole history.
 
 use super::Verdict;
 
 #[derive(Debug, Default)]
 pub struct Linearizable {
-    /// How many commands any answer so far has shown.
+    /// The greatest number of commands that any completed operation has seen.
     shown: u64,
 }
 
 impl Linearizable {
-    /// An operation is called: it must not come before this length.
+    /// Returns the minimum length that an operation starting now must see.
     pub fn calls(&self) -> u64 {
         self.shown
     }
 
-    /// A read that was called at `floor` answers from the first `version` commands.
+    /// Checks a read that began at `floor` and saw the first `version` commands.
     pub fn reads(&mut self, floor: u64, version: u64) -> Verdict {
         if version < floor {
-            return Err(format!(
-                "linearizable: a read shows {version} commands, {floor} were answered before it began"
-            ));
+            return Err(format!("linearizable: a read shows {version} commands, {floor} were seen before it began"));
         }
         self.shown = self.shown.max(version);
         Ok(())
     }
 
-    /// A write that was called at `floor` is acknowledged as number `place` of the commands, from 0.
-    pub fn writes(&mut self, floor: u64, place: u64) -> Verdict {
-        if place < floor {
-            return Err(format!("linearizable: a write comes as number {place}, after {floor} were answered"));
+    /// Checks a write that began at `floor` and was acknowledged as command number `ordinal`, from 0.
+    pub fn writes(&mut self, floor: u64, ordinal: u64) -> Verdict {
+        if ordinal < floor {
+            return Err(format!("linearizable: a write comes as number {ordinal}, after {floor} were seen"));
         }
-        self.shown = self.shown.max(place + 1);
+        self.shown = self.shown.max(ordinal + 1);
         Ok(())
     }
 }
@@ -44,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn going_back_in_time_is_noticed() {
+    fn stale_reads_and_reordered_writes_are_detected() {
         let mut invariant = Linearizable::default();
         let (early, floor) = (invariant.calls(), invariant.calls());
         invariant.writes(floor, 3).unwrap();

@@ -1,10 +1,10 @@
-//! When the faults have stopped, the cluster recovers by itself within a bounded time: it has a leader, takes and commits a
-//! write, answers reads, ends a change of members, and all members have the same state.
+//! After the faults stop, the cluster recovers by itself within a bounded time: it has a leader, commits a write,
+//! serves reads, finishes any membership change, and all members have the same state.
 
 use super::Verdict;
 
-/// How long recovery may take. What may come together: an election timeout (1.25 s on the slowest clock), a few more when
-/// votes are split, and a snapshot that got lost, which is missed after 40 ticks (2.5 s).
+/// The time limit for recovery. It covers an election timeout (1.25 s on the slowest clock), a few more for split
+/// votes, and a lost snapshot, which is detected after 40 ticks (2.5 s).
 pub const RECOVERY_MAX_US: u64 = 10_000_000;
 
 #[derive(Debug)]
@@ -18,12 +18,12 @@ impl Liveness {
         Self::within(healed_us, RECOVERY_MAX_US)
     }
 
-    /// The invariant with a limit of its own.
+    /// Creates the invariant with a custom time limit.
     pub fn within(healed_us: u64, max_us: u64) -> Self {
         Self { healed_us, max_us }
     }
 
-    /// Nothing is missing any more, or this still is.
+    /// Fails if a recovery condition, described by `missing`, is still unmet after the time limit.
     pub fn recovers(&self, now_us: u64, missing: Option<&str>) -> Verdict {
         match missing {
             Some(missing) if now_us > self.healed_us + self.max_us => {

@@ -1,4 +1,4 @@
-//! What must hold, one file an invariant. Each is told what happens and returns at once whether that may be.
+//! The invariants of a run, one per file. Each is notified of events and reports a violation immediately.
 
 pub mod accuracy;
 pub mod acknowledged;
@@ -32,7 +32,7 @@ pub use one_master::OneMaster;
 pub use one_owner::OneOwner;
 pub use rest::Rest;
 
-/// Ok, or what is wrong.
+/// Ok, or a description of the violation.
 pub type Verdict = Result<(), String>;
 
 /// All invariants of a run that are checked step by step.

@@ -1,11 +1,12 @@
-//! Tasks and schedules: each effect is there once and none is missing, what runs at most once begins once, and each period
-//! has one task.
+//! Exactly-once guarantees of tasks and schedules: each effect is applied once, an at-most-once task never starts
+//! twice, and each period of a schedule has one task.
 
 use super::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
 use tasks::{Id, State, Task};
 
-/// What a handler leaves: the task that a client submitted, and whether this is its follow-up.
+/// The effect of a handler: the id of the task that a client submitted, and whether the effect is that of its
+/// follow-up.
 pub type Effect = (Id, bool);
 
 #[derive(Debug, Default)]
@@ -15,12 +16,12 @@ pub struct Once {
 }
 
 impl Once {
-    /// A client was told that its task is there.
+    /// Records that a task was acknowledged to its client.
     pub fn accept(&mut self, id: Id) {
         self.accepted.insert(id);
     }
 
-    /// A worker begins a task.
+    /// Checks a worker's start of a task.
     pub fn begin(&mut self, task: &Task) -> Verdict {
         match task.at_most_once && !self.begun.insert(task.id()) {
             true => Err(format!("once: task {} runs at most once, and has begun twice", task.id())),
@@ -28,7 +29,7 @@ impl Once {
         }
     }
 
-    /// A worker ends the attempt that it claimed, in this row.
+    /// Checks that the attempt which a worker completes is still the current one in the task's row.
     pub fn finish(&self, claimed: &Task, row: &Task) -> Verdict {
         match claimed.attempt == row.attempt {
             true => Ok(()),
@@ -38,7 +39,7 @@ impl Once {
         }
     }
 
-    /// All rows and effects, when every task is over. `follows_up` says which tasks submit one.
+    /// Checks all rows and effects once every task has finished. `follows_up` tells which tasks submit a follow-up.
     pub fn settle(&self, rows: &[&Task], effects: &[Effect], follows_up: impl Fn(&Task) -> bool) -> Verdict {
         let mut counts = BTreeMap::<Effect, i32>::new();
         effects.iter().for_each(|effect| *counts.entry(*effect).or_default() += 1);
@@ -47,13 +48,13 @@ impl Once {
             *counts.entry((task.id(), true)).or_default() -= i32::from(follows_up(task));
         }
         if let Some((effect, surplus)) = counts.iter().find(|(_, surplus)| **surplus != 0) {
-            return Err(format!("once: effect {effect:?} is there {surplus} times too often"));
+            return Err(format!("once: effect {effect:?} was applied {surplus} times too often"));
         }
         let known: BTreeSet<Id> = rows.iter().map(|task| task.id()).collect();
-        self.accepted.difference(&known).next().map_or(Ok(()), |id| Err(format!("once: task {id} is gone")))
+        self.accepted.difference(&known).next().map_or(Ok(()), |id| Err(format!("once: task {id} is lost")))
     }
 
-    /// The periods that a schedule's tasks name, and how many have passed by its cursor.
+    /// Checks that a schedule has one task for each of the `passed` periods that its cursor has covered.
     pub fn fired(&self, periods: &[&str], passed: usize) -> Verdict {
         match periods.len() == passed && periods.iter().collect::<BTreeSet<_>>().len() == passed {
             true => Ok(()),
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn effects_that_are_missing_or_doubled_are_noticed() {
+    fn missing_and_duplicate_effects_are_detected() {
         let done = Task { state: State::Done, digest: Some(1), ..Task::default() };
         let settles = |count| Once::default().settle(&[&done], &vec![(done.id(), false); count], |_| false).is_ok();
         assert_eq!([0, 1, 2].map(settles), [false, true, false]);

@@ -1,5 +1,6 @@
-//! Election safety: at most one leader a term (Ongaro, "Consensus: bridging theory and practice", figure 3.2). A node that
-//! restarts is another leader: it must have kept the term that it led in, and go on in a later one.
+//! Election safety: at most one leader per term (Ongaro, "Consensus: bridging theory and practice", figure 3.2). A
+//! restarted node counts as a different leader: it must have persisted the term in which it led, and continue in a
+//! later one.
 
 use super::Verdict;
 use model::RaftId;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct OneLeader {
-    /// Term -> who led in it, and in which of its starts.
+    /// Term -> its leader, and the number of the leader's process start.
     by_term: BTreeMap<u64, (RaftId, u64)>,
 }
 
@@ -22,7 +23,7 @@ impl OneLeader {
         }
     }
 
-    /// How many terms had a leader.
+    /// The number of terms that had a leader.
     pub fn elections(&self) -> u64 {
         self.by_term.len() as u64
     }
@@ -33,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_leader_of_a_term_is_noticed() {
+    fn a_second_leader_of_a_term_is_detected() {
         let mut invariant = OneLeader::default();
         invariant.leads(1, 1, 5).unwrap();
         invariant.leads(1, 1, 5).unwrap();

@@ -1,5 +1,6 @@
-//! One master a replicaset holds a lease at a time, and never one of an earlier term again (Gray and Cheriton, "Leases: an
-//! efficient fault-tolerant mechanism for distributed file cache consistency", 1989; `replication::lease`).
+//! At most one master per replicaset holds a lease at a time, and a master of an earlier term never serves again (Gray
+//! and Cheriton, "Leases: an efficient fault-tolerant mechanism for distributed file cache consistency", 1989;
+//! `replication::lease`).
 
 use super::Verdict;
 use model::ReplicasetName;
@@ -7,12 +8,12 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct OneMaster {
-    /// The latest term that an instance served in, and which.
+    /// For each replicaset, the latest term in which an instance served, and that instance.
     served: BTreeMap<ReplicasetName, (u64, u64)>,
 }
 
 impl OneMaster {
-    /// All that would serve now: the replicaset, the machine, and the term that it believes to be master of.
+    /// Checks all instances that would serve now, each given as (replicaset, machine, master term).
     pub fn serve(&mut self, serving: &[(ReplicasetName, u64, u64)]) -> Verdict {
         for (at, (replicaset, number, term)) in serving.iter().enumerate() {
             if let Some((_, other, _)) = serving[..at].iter().find(|(name, ..)| name == replicaset) {
@@ -38,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_masters_are_noticed_at_once_and_in_turn() {
+    fn simultaneous_and_stale_masters_are_detected() {
         let serve = |number, term| (ReplicasetName("r".into()), number, term);
         let mut invariant = OneMaster::default();
         invariant.serve(&[serve(1, 1)]).unwrap();

@@ -1,5 +1,5 @@
-//! No bucket is active twice: at any moment one instance at most would take a write for it (the invariant of vshard's
-//! model of a bucket's transfer).
+//! No bucket is active twice: at any time at most one instance accepts writes for it (the invariant of vshard's model
+//! of a bucket transfer).
 
 use super::Verdict;
 use std::collections::BTreeMap;
@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 pub struct OneOwner;
 
 impl OneOwner {
-    /// All that would take writes now: a key of the bucket, and the machine.
+    /// Checks all instances that would accept writes now, each given as (key, machine).
     pub fn take(&self, writers: &[(u64, u64)]) -> Verdict {
         let mut owners = BTreeMap::new();
         for (key, number) in writers {
             if let Some(other) = owners.insert(*key, *number).filter(|other| other != number) {
-                return Err(format!("one_owner: i{other} and i{number} both take writes for key {key}"));
+                return Err(format!("one_owner: i{other} and i{number} both accept writes for key {key}"));
             }
         }
         Ok(())
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_owner_is_noticed() {
+    fn a_second_owner_is_detected() {
         let invariant = OneOwner;
         invariant.take(&[(1, 1), (1, 1), (2, 2)]).unwrap();
         assert!(invariant.take(&[(1, 1), (2, 2), (1, 2)]).is_err());

@@ -1,10 +1,10 @@
-//! Once faults and changes stop, moves stop: of buckets, of masters and of instances.
+//! Quiescence: once faults and changes stop, the governor stops moving buckets, masters and instances.
 
 use super::Verdict;
 
 /// Longer than any rule of the governor waits before it acts.
 const QUIET_US: u64 = 7_000_000;
-/// How long after the last fault the catalog may still change.
+/// The time after the last fault during which the catalog may still change.
 pub const UNREST_MAX_US: u64 = 90_000_000;
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// The catalog has this version, so long after the last fault.
+    /// Records the catalog version at `healed_us` after the last fault, and fails if it changed too late.
     pub fn stands_at(&mut self, version: u64, healed_us: u64) -> Verdict {
         if version > self.version {
             *self = Self { version, since_us: healed_us };

@@ -1,4 +1,4 @@
-//! How seeds are run: on all processors, each so that a failure says its seed.
+//! Runs seeds in parallel on all processors, and reports the seed of each failure.
 
 use sim::Failure;
 use std::panic::{RefUnwindSafe, catch_unwind};
@@ -8,7 +8,7 @@ use std::time::Instant;
 /// Failing seeds that one thread finds before it stops.
 const FAILURES_MAX: usize = 3;
 
-/// What a run leaves, to be added up.
+/// Statistics that can be summed over runs.
 pub trait Total: Default + Send + std::fmt::Debug {
     fn add(&mut self, one: &Self);
     fn virtual_us(&self) -> u64;
@@ -22,7 +22,8 @@ pub fn setting(name: &str, default: u64) -> u64 {
     }
 }
 
-/// Runs the seeds; what they were like in all. `run` takes a seed and whether to keep a trace. Panics when a seed fails.
+/// Runs the seeds and returns their summed statistics. `run` takes a seed and whether to keep a trace. Panics when a
+/// seed fails.
 pub fn run_seeds<T: Total>(
     first: u64,
     count: u64,
@@ -60,7 +61,7 @@ pub fn run_seeds<T: Total>(
     total
 }
 
-/// A run that says its seed however it fails; a failing one is run again with its trace.
+/// Runs one seed and names it in any failure, including a panic. A failing seed is rerun with a trace.
 fn run_seed<T>(seed: u64, run: &(impl Fn(u64, bool) -> Result<T, Box<Failure>> + RefUnwindSafe)) -> Result<T, String> {
     let attempt = |is_traced| catch_unwind(|| run(seed, is_traced));
     match attempt(false) {

@@ -1,10 +1,10 @@
-"""Runs libFuzzer on the decoders, one after the other, and notes what each run was worth.
+"""Runs libFuzzer on the decoders, one after the other, and logs the statistics of each run.
 
     python run.py --programs FOLDER --out FOLDER [--minutes N] [DECODER ...]
 
-FOLDER/corpus keeps what reached new code, so that the next run goes on from there; FOLDER/found has inputs that broke
-something, for `FUZZ_TARGET=DECODER fuzz_rooms INPUT`; FOLDER/log.md a line for each run. Ends with 1 when something was
-found.
+FOLDER/corpus keeps the inputs that reached new code, for the next run. FOLDER/found has the failing
+inputs; replay one with `FUZZ_TARGET=DECODER fuzz_rooms INPUT`. FOLDER/log.md has a line for each run. Exits with 1
+when a failure was found.
 """
 
 import argparse
@@ -17,20 +17,20 @@ import tarfile
 from datetime import datetime
 from pathlib import Path
 
-# The memory that a process may have besides what the targets bound themselves, and the time for one input.
+# The memory limit of a process, beyond the targets' own limits, and the time and size limits of one input.
 RSS_MB_MAX = 2048
 INPUT_SECONDS_MAX = 10
 INPUT_BYTES_MAX = 16384
-# What decodes on the tx thread has the stack of a fiber.
+# Decoders that run on the tx thread get the stack size of a fiber.
 STACK_BYTES = {"fuzz_rooms": 512 << 10, "fuzz_sql": 8 << 20}
 COLUMNS = ["decoder", "began", "minutes", "CPU minutes", "inputs", "edges", "kept inputs", "largest MB", ""]
 TESTS = Path(__file__).resolve().parent.parent
 LOG_FILES = TESTS / "compat/data-f16df73.tar.gz"
-# What reads SQL scripts is Lua, and has a fuzzer of its own.
+# The reader of SQL scripts is written in Lua, and has its own fuzzer.
 SCRIPTS = "scripts"
 
 
-def limited(program):
+def with_resource_limits(program):
     def limit():
         resource.setrlimit(resource.RLIMIT_STACK, (STACK_BYTES[program.name], resource.RLIM_INFINITY))
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -43,7 +43,7 @@ def call(program, target, *arguments, **more):
     return subprocess.run(
         [program, *arguments],
         env=environment,
-        preexec_fn=limited(program),
+        preexec_fn=with_resource_limits(program),
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -52,7 +52,7 @@ def call(program, target, *arguments, **more):
 
 
 def real_log_files(folder):
-    """Log files that Tarantool wrote: their beginnings."""
+    """Adds the beginnings of real Tarantool log files as seeds."""
     with tarfile.open(LOG_FILES) as archive:
         members = [member for member in archive.getmembers() if member.name.endswith(".xlog")]
         for number, member in enumerate(members):
@@ -125,25 +125,25 @@ def main():
     for name in STACK_BYTES:
         program = options.programs / name
         if program.exists():
-            # Warnings of libFuzzer come with the names.
+            # The target names are mixed with libFuzzer's warnings.
             names = (line for line in call(program, "").stdout.splitlines() if line and " " not in line)
             targets |= dict.fromkeys(names, program)
     unknown = set(options.decoders) - set(targets)
     if unknown:
         sys.exit(f"there is no {', '.join(unknown)}; there are {', '.join(targets)}")
     options.out.mkdir(parents=True, exist_ok=True)
-    log, are_sound = options.out / "log.md", True
+    log, all_passed = options.out / "log.md", True
     head = row(COLUMNS) + row(["---"] * len(COLUMNS))
     if not log.exists():
         log.write_text(head)
     print(head, end="")
     for target in options.decoders or targets:
-        line, is_sound = fuzz(targets[target], target, options.out, options.minutes)
+        line, has_passed = fuzz(targets[target], target, options.out, options.minutes)
         print(line, end="", flush=True)
         with log.open("a") as file:
             file.write(line)
-        are_sound &= is_sound
-    sys.exit(0 if are_sound else 1)
+        all_passed &= has_passed
+    sys.exit(0 if all_passed else 1)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
--- Bytes that nobody would save, to what reads SQL scripts and migrations in Lua: kept and changed further when they
--- reach a line in a new way.
+-- A coverage-guided fuzzer for the Lua readers of SQL scripts and migrations. An input that reaches a line in a new way
+-- is kept and mutated further.
 --
 --     tarantool scripts.lua SECONDS FOLDER SEED-FILE...
 
@@ -12,7 +12,7 @@ local INPUT_BYTES_MAX = 300
 local INPUT_SECONDS_MAX = 1
 local KB_MAX = 64 * 1024
 
--- Compiled code calls no hooks.
+-- JIT-compiled code does not call debug hooks.
 jit.off()
 math.randomseed(clock.time())
 
@@ -31,7 +31,7 @@ local function is_new(edge)
     return true
 end
 
--- Calls a function; an error of the code itself, which names a place in it, is a find.
+-- Calls a function. An error with a source position is a bug in the code, and is raised again as a finding.
 local function attempt(f, ...)
     local is_done, result = pcall(f, ...)
     if is_done then return result end
@@ -39,7 +39,7 @@ local function attempt(f, ...)
     return nil
 end
 
--- All items of a text that comes in pieces of a size.
+-- Returns all items of a script that is read in pieces of `size` bytes.
 local function items(text, size)
     local at, found = 1, {}
     local function read()
@@ -65,7 +65,7 @@ local function run(bytes)
     attempt(client.address, bytes)
 end
 
--- Whether the bytes reach something new. Raises what they break.
+-- Runs an input and returns whether it reached new code. Raises any failure.
 local function try(bytes)
     local found_new, before = false, last_line
     debug.sethook(function(_, line)
@@ -73,9 +73,9 @@ local function try(bytes)
         before = line
     end, 'l')
     local began = clock.proc()
-    local is_sound, reason = pcall(run, bytes)
+    local is_ok, reason = pcall(run, bytes)
     debug.sethook()
-    if not is_sound then error(reason, 0) end
+    if not is_ok then error(reason, 0) end
     local taken = clock.proc() - began
     if taken > INPUT_SECONDS_MAX then error(('it takes %.1f s'):format(taken), 0) end
     return found_new
@@ -84,7 +84,7 @@ end
 local MARKS = {';', "'", '"', '$$', '$a$', '--', '/*', '*/', '\n', '\r', '\\', '\\q', 'BEGIN;', 'COMMIT;', 'E\'',
     '\239\187\191', '\255\254', '\0', '\n-- down\n', 'SET a = ', '@', '[::1]:1'}
 
-local function changed(bytes, other)
+local function mutate(bytes, other)
     local at, length = math.random(0, #bytes), math.random(0, 16)
     local kind = math.random(5)
     local middle = kind == 1 and MARKS[math.random(#MARKS)]
@@ -97,8 +97,8 @@ local function changed(bytes, other)
 end
 
 local function check(bytes, corpus)
-    local is_sound, result = pcall(try, bytes)
-    if not is_sound then
+    local is_ok, result = pcall(try, bytes)
+    if not is_ok then
         write(folder .. '/scripts-found', bytes)
         print(('%s\nSUMMARY: scripts: see %s/scripts-found'):format(result, folder))
         os.exit(1)
@@ -116,7 +116,7 @@ end
 local ends = clock.monotonic() + seconds
 while clock.monotonic() < ends do
     local bytes = corpus[math.random(#corpus)]
-    for _ = 1, math.random(4) do bytes = changed(bytes, corpus[math.random(#corpus)]) end
+    for _ = 1, math.random(4) do bytes = mutate(bytes, corpus[math.random(#corpus)]) end
     check(bytes, corpus)
     inputs = inputs + 1
     if inputs % 1000 == 0 then

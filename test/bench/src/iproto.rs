@@ -1,4 +1,4 @@
-//! IPROTO as a client speaks it: frames out, the head of each answer in.
+//! A minimal IPROTO client: writes request frames and reads the header of each response.
 
 use crate::broken;
 use model::msgpack::{self, Reader};
@@ -25,7 +25,7 @@ pub struct Connection {
     greeting: [u8; GREETING_BYTES],
     outgoing: Vec<u8>,
     incoming: Vec<u8>,
-    /// How much of `incoming` has been taken.
+    /// The number of bytes of `incoming` that have been consumed.
     taken: usize,
 }
 
@@ -48,7 +48,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Appends a request to what the next `flush` sends; `body` writes the body's map.
+    /// Buffers a request for the next `flush`; `body` writes the body's map.
     pub fn request(&mut self, kind: u64, sync: u64, body: impl FnOnce(&mut Vec<u8>)) {
         let start = self.outgoing.len();
         self.outgoing.extend([0xce, 0, 0, 0, 0]);
@@ -83,7 +83,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The sync id of the next answer that is here whole. An answer that is an error is one here too.
+    /// Returns the sync id of the next complete response, if there is one. An error response is returned as an error.
     pub fn answer(&mut self) -> Result<Option<u64>> {
         let rest = &self.incoming[self.taken..];
         let Some(head) = rest.get(..LENGTH_BYTES) else { return Ok(None) };
@@ -117,5 +117,5 @@ fn read_error(kind: u64, mut reader: Reader<'_>) -> Error {
             }
         }
     }
-    Error::new(Code::Procedure, format!("answered with error {}: {message}", kind & 0x7fff))
+    Error::new(Code::Procedure, format!("the instance returned error {}: {message}", kind & 0x7fff))
 }

@@ -1,4 +1,4 @@
-//! Keeps a number of requests in flight for a while, and sums up.
+//! Keeps a fixed number of requests in flight for a given time, and summarizes throughput and latency.
 
 use crate::Settings;
 use crate::iproto::Connection;
@@ -6,7 +6,7 @@ use crate::operation::Operation;
 use model::Result;
 use std::time::{Duration, Instant};
 
-/// Runs the operation and answers a line of JSON: operations, rows, seconds, percentiles in microseconds.
+/// Runs the operation and returns a line of JSON: operations, rows, seconds, percentiles in microseconds.
 pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<String> {
     let in_flight = settings.number("in_flight", 1)?.max(1);
     let duration = Duration::from_millis(settings.number("milliseconds", 5000)?);
@@ -16,7 +16,7 @@ pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<S
         connection.log_in(user, password)?;
     }
     let mut latencies_ns: Vec<u64> = Vec::new();
-    // Where the requests in flight were sent; answers come in any order, syncs stay within a window.
+    // The send times of the requests in flight, by slot. Responses arrive in any order.
     let mut sent_at: Vec<Instant> = Vec::new();
     let mut slot_of = std::collections::HashMap::with_capacity(in_flight as usize);
     let mut free: Vec<usize> = (0..in_flight as usize).rev().collect();

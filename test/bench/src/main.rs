@@ -1,7 +1,7 @@
 //! A load generator: one pipelined IPROTO connection that keeps a number of requests in flight.
 //!
-//! In come an address, an operation and how long to go on; out goes one line of JSON with the rate and the latencies. It
-//! measures from the outside only: who starts the instances and reads their CPU time is test/cluster/bench.py.
+//! It takes an address, an operation and a duration, and prints one line of JSON with the rate and the latencies. It
+//! measures only from the outside; test/cluster/bench.py starts the instances and reads their CPU time.
 //!
 //!     picodata-bench load ADDRESS OPERATION in_flight=32 seconds=5 keys=100000 [table=kv] [space=512] [first=1]
 //!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]
@@ -38,13 +38,13 @@ fn run(words: &[String]) -> Result<String> {
     }
 }
 
-/// What the words `name=value` say.
+/// The `name=value` arguments of the command line.
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
     fn read(words: &[&str]) -> Result<Self> {
         let pair = |word: &&str| {
-            let (name, value) = word.split_once('=').ok_or_else(|| wrong("a setting is name=value"))?;
+            let (name, value) = word.split_once('=').ok_or_else(|| wrong("a setting must have the form name=value"))?;
             Ok((name.to_owned(), value.to_owned()))
         };
         words.iter().map(pair).collect::<Result<_>>().map(Self)
@@ -57,17 +57,17 @@ impl Settings {
     pub fn number(&self, name: &str, default: u64) -> Result<u64> {
         match self.0.get(name) {
             None => Ok(default),
-            Some(text) => text.parse().map_err(|_| wrong(&format!("{name} is a number, not {text}"))),
+            Some(text) => text.parse().map_err(|_| wrong(&format!("{name} must be a number, not {text}"))),
         }
     }
 }
 
-/// The error for words that make no sense.
+/// Returns the error for an invalid command line.
 pub fn wrong(message: &str) -> Error {
     Error::new(Code::Argument, message)
 }
 
-/// The error for what went wrong on the network.
+/// Returns the error for a network failure.
 pub fn broken(error: std::io::Error) -> Error {
     Error::new(Code::Unreachable, error.to_string())
 }

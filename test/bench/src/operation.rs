@@ -1,4 +1,4 @@
-//! The operations to measure: what the n-th request of a run looks like.
+//! The operations to measure, and the encoding of the n-th request of a run.
 
 use crate::iproto::{self, Connection};
 use crate::{Settings, wrong};
@@ -24,7 +24,7 @@ enum Kind {
     InsertMany,
     SqlSelect,
     SqlInsert,
-    /// REPLACE and SELECT on a space of one storage, without us: the floor.
+    /// REPLACE and SELECT directly on a space of one storage, bypassing picodata: the baseline.
     RawPut,
     RawGet,
     /// Any function, with keys that count up from `first` and begin again after `keys` of them.
@@ -43,7 +43,7 @@ pub struct Operation {
     value: String,
     statement: String,
     function: String,
-    /// MessagePack of its arguments, cut where the key belongs.
+    /// MessagePack of the function's arguments, split at the places where the key is inserted.
     arguments: Vec<Vec<u8>>,
 }
 
@@ -181,10 +181,10 @@ fn call(connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&
 
 fn from_hex(digits: &str) -> Result<Vec<u8>> {
     let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or_else(|| wrong("arguments are hexadecimal"))
+    (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or_else(|| wrong("arguments must be hexadecimal"))
 }
 
-/// As many buckets as a default tier has.
+/// Maps an id to one of the 3000 buckets of a default tier.
 fn raw_bucket(id: u64) -> u64 {
     id.wrapping_mul(0x9e37_79b9_7f4a_7c15) % 3000 + 1
 }

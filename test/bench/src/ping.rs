@@ -1,4 +1,4 @@
-//! Pings an instance each millisecond: the tx thread answers, so the longest wait is how long it did nothing else.
+//! Pings an instance every millisecond. The tx thread serves pings, so the longest wait is its longest stall.
 
 use crate::iproto::{self, Connection};
 use model::Result;
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// Goes on until standard input ends; answers a line of JSON.
+/// Pings until standard input ends, and returns a line of JSON.
 pub fn run(address: &str) -> Result<String> {
     let mut connection = Connection::open(address)?;
     let finished = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&finished);
     std::thread::spawn(move || {
-        // Whatever ends the reading, the run is over.
+        // A read error ends the run too.
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
         seen.store(true, Ordering::Relaxed);
     });

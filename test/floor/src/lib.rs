@@ -1,6 +1,6 @@
-//! The module's floor (`host`, `net`, `bridge`) on its own, with doors that try it out, for `test_floor.py`.
+//! The module's lowest layers (`host`, `net`, `bridge`) as a separate library, with test endpoints for `test_floor.py`.
 //!
-//! It is compiled from the module's sources, because a test executable can not link what needs the host's symbols.
+//! It is compiled from the module's sources, because a test executable cannot link code that needs Tarantool's symbols.
 
 #[path = "../../../src/module/src/bridge/mod.rs"]
 pub mod bridge;

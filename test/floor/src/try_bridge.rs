@@ -1,4 +1,4 @@
-//! Doors that try the bridge.
+//! Endpoints that test the bridge between fibers and worker threads.
 
 use crate::bridge;
 use crate::host::{Call, Deadline, door, fiber};
@@ -57,7 +57,7 @@ fn on_tx(call: &mut Call<'_>) -> Result<()> {
     call.reply(NIL)
 }
 
-/// 500 fibers cross 20 times each, and their tasks cross back.
+/// 500 fibers each run 20 tasks on worker threads, and each task calls back to the tx thread.
 fn crowd(call: &mut Call<'_>) -> Result<()> {
     let left = Rc::new(Cell::new(500));
     for _ in 0..left.get() {
@@ -76,7 +76,7 @@ fn crowd(call: &mut Call<'_>) -> Result<()> {
     call.reply(NIL)
 }
 
-/// Shuts down while a fiber waits and workers go on asking.
+/// Shuts down while a fiber waits and workers keep calling the tx thread.
 fn shut_down(call: &mut Call<'_>) -> Result<()> {
     let refused = Rc::new(Cell::new(None));
     let seen = Rc::clone(&refused);

@@ -1,4 +1,5 @@
-//! Doors that try the host room: each asserts what it promises, and a failed assertion arrives as an error.
+//! Endpoints that test the `host` layer. Each asserts its guarantees, and a failed assertion reaches the caller as an
+//! error.
 
 use crate::host::txn::Bookmark;
 use crate::host::{Call, Deadline, Event, IteratorKind, Parked, Space, Transaction, Waiter, door, fiber, inbox};

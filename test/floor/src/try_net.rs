@@ -1,4 +1,4 @@
-//! Doors that let a test script use the connections.
+//! Endpoints that let a test script use the connections.
 
 use crate::host::{Call, Deadline, door, fiber};
 use crate::net::{CallError, LinkEvent, MiniServer, Passwords, Pool, Priority, SERVICE_USER, protocol};
@@ -14,9 +14,9 @@ const STOP_TIMEOUT_MS: u64 = 5_000;
 
 thread_local! {
     static POOL: RefCell<Option<Rc<Pool>>> = const { RefCell::new(None) };
-    /// Never dropped with the thread: Tarantool's loop is gone by then.
+    /// Never dropped with the thread: Tarantool's event loop has stopped by then.
     static SERVER: RefCell<Option<ManuallyDrop<MiniServer>>> = const { RefCell::new(None) };
-    /// Up, down, failed.
+    /// The numbers of `Up`, `Down` and `Failed` link events.
     static EVENTS: Cell<[u64; 3]> = const { Cell::new([0; 3]) };
     static BATCHES: Cell<u64> = const { Cell::new(0) };
 }
@@ -77,7 +77,7 @@ fn reply_numbers(call: &mut Call<'_>, numbers: &[u64]) -> Result<()> {
     call.reply(&out)
 }
 
-/// `(address, procedure, argument, timeout in ms)` -> `[fate, code, value]`; the fate of an answer is "Ok".
+/// `(address, procedure, argument, timeout in ms)` -> `[outcome, code, value]`; the outcome is "Ok" on success.
 fn ask(
     call: &mut Call<'_>,
     question: impl FnOnce(&Pool, &str, &str, &[u8], Deadline) -> Result<Vec<u8>, CallError>,
@@ -104,7 +104,7 @@ fn ask(
     call.reply(&out)
 }
 
-/// Answers each operation with itself.
+/// Echoes each operation as its response.
 fn batch(call: &mut Call<'_>) -> Result<()> {
     BATCHES.set(BATCHES.get() + 1);
     let operations = wire::batch::operations(call.args())?;
@@ -114,7 +114,7 @@ fn batch(call: &mut Call<'_>) -> Result<()> {
     call.reply(&out)
 }
 
-/// Starts the server for the time before `box.cfg` at `(address)`.
+/// Starts the server that runs before `box.cfg`, listening on `(address)`.
 fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let mut reader = Reader::new(&args);

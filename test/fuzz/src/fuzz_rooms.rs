@@ -2,10 +2,10 @@
 
 #![no_main]
 
+mod decoders;
 mod harness;
-mod rooms;
 
 #[global_allocator]
 static MEMORY: harness::Memory = harness::Memory { bytes_max: 64 << 20 };
 
-libfuzzer_sys::fuzz_target!(init: harness::start(rooms::TARGETS), |data: &[u8]| harness::run(data));
+libfuzzer_sys::fuzz_target!(init: harness::start(decoders::TARGETS), |data: &[u8]| harness::run(data));

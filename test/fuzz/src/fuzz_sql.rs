@@ -1,4 +1,4 @@
-//! libFuzzer on what the `sql` crate reads: texts, parameters, plans and rows of other instances.
+//! libFuzzer on the inputs of the `sql` crate: SQL text, parameters, and plans and rows from other instances.
 
 #![no_main]
 

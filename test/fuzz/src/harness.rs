@@ -1,15 +1,15 @@
-//! What a decoder's fuzzer is, and the frame that libFuzzer runs it in.
+//! The definition of a fuzz target, and the harness that runs one under libFuzzer.
 
 /// A decoder under test.
 pub struct Target {
     pub name: &'static str,
-    /// Takes any bytes, and panics when a promise is broken.
+    /// Accepts any bytes, and panics when an invariant is violated.
     pub run: fn(&[u8]),
-    /// Inputs to begin with, as the encoders write them.
+    /// Returns the initial inputs, as the encoders write them.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// The parts of an input that `joined` made: two bytes of length before each. The last one may be short.
+/// Splits an input that `joined` built: each part follows a two-byte length. The last part may be truncated.
 pub fn parts(mut data: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = data.split_first_chunk::<2>()?;
@@ -43,9 +43,9 @@ mod live {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-    /// Inputs after which nothing more may be kept from one to the next.
+    /// The number of inputs after which memory use must stop growing.
     const WARM_UP_RUNS: usize = 1000;
-    /// Bytes that caches may grow by all the same.
+    /// The growth that is still allowed for caches.
     const GROWTH_BYTES_MAX: usize = 4 << 20;
 
     static TARGET: OnceLock<&'static Target> = OnceLock::new();
@@ -53,8 +53,8 @@ mod live {
     static RUNS: AtomicUsize = AtomicUsize::new(0);
     static HELD_WARM: AtomicUsize = AtomicUsize::new(0);
 
-    /// Counts what the code under test holds, and gives no more than the given number of bytes. libFuzzer's own memory
-    /// is not in it.
+    /// An allocator that counts the memory of the code under test and limits it to `bytes_max`. libFuzzer's own memory
+    /// is not counted.
     pub struct Memory {
         pub bytes_max: usize,
     }
@@ -66,18 +66,18 @@ mod live {
                 HELD.fetch_sub(layout.size(), Relaxed);
                 return std::ptr::null_mut();
             }
-            // SAFETY: as this function's.
+            // SAFETY: the caller upholds the same contract for this function.
             unsafe { System.alloc(layout) }
         }
 
         unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
             HELD.fetch_sub(layout.size(), Relaxed);
-            // SAFETY: as this function's.
+            // SAFETY: the caller upholds the same contract for this function.
             unsafe { System.dealloc(pointer, layout) }
         }
     }
 
-    /// Words of the seeds, which libFuzzer puts into other places.
+    /// Extracts the words of the seeds, for libFuzzer's dictionary.
     fn words(seeds: &[Vec<u8>]) -> BTreeSet<String> {
         let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
         let of_seed = |seed: &Vec<u8>| -> Vec<String> {
@@ -87,9 +87,10 @@ mod live {
         seeds.iter().flat_map(of_seed).collect()
     }
 
-    /// Panics of dependencies count when they are not caught, ours always: libFuzzer's hook ends the process.
+    /// Makes panics in dependencies fatal only when uncaught. Our own panics always reach libFuzzer's hook, which
+    /// aborts.
     fn forgive_dependencies() {
-        // The first backtrace loads the symbols for good, which would look like a leak later.
+        // The first backtrace loads the symbols permanently, which would look like a leak later.
         is_in_engine();
         let end = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
@@ -99,7 +100,7 @@ mod live {
         }));
     }
 
-    /// Whether the query engine has called the function of the standard library that panics.
+    /// Whether DataFusion or Arrow called the standard library function that panicked.
     fn is_in_engine() -> bool {
         let trace = std::backtrace::Backtrace::force_capture().to_string();
         let frames = trace.lines().filter_map(|line| Some(line.split_once(": ")?.1.trim_start_matches('<')));
@@ -108,8 +109,8 @@ mod live {
         caller.is_some_and(|name| name.starts_with("arrow") || name.starts_with("datafusion"))
     }
 
-    /// Finds the target that the environment names. With `FUZZ_SEEDS`, writes its seeds and words into that folder and
-    /// ends; without a name, lists all targets.
+    /// Selects the target that `FUZZ_TARGET` names, or lists all targets and exits. With `FUZZ_SEEDS`, writes the
+    /// target's seeds and dictionary into that folder and exits.
     pub fn start(targets: &'static [Target]) {
         let name = env::var("FUZZ_TARGET").unwrap_or_default();
         let Some(target) = targets.iter().find(|target| target.name == name) else {
@@ -129,7 +130,7 @@ mod live {
         TARGET.get_or_init(|| target);
     }
 
-    /// Runs one input, and sees to it that nothing is left of it.
+    /// Runs one input, and checks that it leaks no memory.
     pub fn run(data: &[u8]) {
         let target = TARGET.get().expect("libFuzzer starts before it runs");
         (target.run)(data);

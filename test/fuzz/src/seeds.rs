@@ -1,7 +1,7 @@
-//! Every target takes its own seeds, whole, cut and damaged: so the fuzzers stay true to the code without being run.
+//! Runs every target on its seeds (intact, truncated and corrupted), so that ordinary tests keep the fuzzers working.
 
+mod decoders;
 mod harness;
-mod rooms;
 mod sql;
 
 use harness::Target;
@@ -26,21 +26,21 @@ fn run(target: &Target) {
 }
 
 #[test]
-fn decoders_take_their_seeds() {
-    rooms::TARGETS.iter().for_each(run);
+fn decoder_targets_pass_on_their_seeds() {
+    decoders::TARGETS.iter().for_each(run);
 }
 
 #[test]
-fn sql_takes_its_seeds() {
+fn sql_targets_pass_on_their_seeds() {
     sql::TARGETS.iter().for_each(run);
 }
 
 /// Each file is named after its decoder.
 #[test]
-fn what_fuzzers_have_found_is_mended() {
+fn inputs_found_by_fuzzers_no_longer_panic() {
     let panics = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     let (seen, report) = (panics.clone(), std::panic::take_hook());
-    // Those of tasks do not reach this thread.
+    // Panics in tokio tasks do not reach this thread, so collect them in a hook.
     std::panic::set_hook(Box::new(move |panic| {
         if panic.location().is_none_or(|place| !place.file().contains("/registry/")) {
             seen.lock().unwrap().push(panic.to_string());
@@ -49,8 +49,10 @@ fn what_fuzzers_have_found_is_mended() {
     }));
     for file in std::fs::read_dir(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/found").unwrap().map(Result::unwrap)
     {
-        let is_its = |target: &&Target| file.file_name().to_string_lossy().starts_with(target.name);
-        (rooms::TARGETS.iter().chain(sql::TARGETS).find(is_its).unwrap().run)(&std::fs::read(file.path()).unwrap());
+        let matches_file = |target: &&Target| file.file_name().to_string_lossy().starts_with(target.name);
+        (decoders::TARGETS.iter().chain(sql::TARGETS).find(matches_file).unwrap().run)(
+            &std::fs::read(file.path()).unwrap(),
+        );
     }
     let panics = panics.lock().unwrap().clone();
     assert_eq!(panics, [""; 0]);

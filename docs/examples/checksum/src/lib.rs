@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-/// What it needs of the task, which also has `id`, `key` and `attempt`.
+/// The fields of the task that this function needs. A task also has `id`, `key` and `attempt`.
 #[derive(Deserialize)]
 struct Task {
     args: (String,),

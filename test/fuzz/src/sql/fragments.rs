@@ -1,4 +1,4 @@
-//! Parts of queries as a storage receives them: a request with a plan, which runs.
+//! Fuzzes query fragments as a storage receives them: decodes a request with a plan and runs it.
 
 use futures::FutureExt;
 use sql::cluster::{Cluster, Frames};
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// The time that a made-up plan may take. The query of a real one has a deadline as well.
+/// The time limit for a fuzzed plan. Real queries have a deadline too.
 const TIME_MAX: Duration = Duration::from_secs(2);
 const MEMORY_BYTES_MAX: usize = 64 << 20;
 
@@ -55,10 +55,10 @@ const QUERIES: [&str; 10] = [
     "SELECT count(*) FROM t WHERE EXTRACT(year FROM d) = 2013",
 ];
 
-/// The requests of some queries.
+/// Returns the fragment requests that some sample queries send.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let heard: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
-    let (storing, engine) = (heard.clone(), Arc::new(Engine::new(MEMORY_BYTES_MAX)));
+    let requests: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
+    let (storing, engine) = (requests.clone(), Arc::new(Engine::new(MEMORY_BYTES_MAX)));
     let runner = move |cluster, request: Vec<u8>| {
         storing.lock().unwrap_or_else(PoisonError::into_inner).push(request.clone());
         let engine = engine.clone();
@@ -76,7 +76,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let answer = storage.runtime.block_on(answer).expect("no panic");
         answer.unwrap_or_else(|error| panic!("{text}: {error}"));
     }
-    let heard = std::mem::take(&mut *heard.lock().unwrap_or_else(PoisonError::into_inner));
-    assert!(heard.len() >= QUERIES.len(), "queries ask other replicasets");
-    heard
+    let requests = std::mem::take(&mut *requests.lock().unwrap_or_else(PoisonError::into_inner));
+    assert!(requests.len() >= QUERIES.len(), "each query sends a fragment to another replicaset");
+    requests
 }

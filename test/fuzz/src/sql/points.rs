@@ -1,4 +1,4 @@
-//! Statements on keys with their parameters, as a fiber compiles and binds them.
+//! Fuzzes point statements and their parameters, as a fiber compiles and binds them.
 
 use crud::RowWriter;
 use crud::wire::Op;
@@ -9,7 +9,7 @@ use sql::front::point::{BoundPlan, Outcome, recognise};
 use sql::front::{is_simple, parse};
 use std::sync::Arc;
 
-/// The byte between a text and its parameters.
+/// The byte that separates the SQL text from its parameters.
 const END_OF_TEXT: u8 = 0;
 
 pub fn run(data: &[u8]) {
@@ -30,7 +30,7 @@ pub fn run(data: &[u8]) {
     for at in 0..bound.len() {
         let mut operation = Vec::new();
         plan.write_operation(&bound, at, &mut operation);
-        Op::read(&mut Reader::new(&operation)).expect("what is sent can be read");
+        Op::read(&mut Reader::new(&operation)).expect("a written operation can be decoded");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Rows on their way to a query: tuples from box, and frames from other instances.
+//! Fuzzes the decoders of a query's input rows: tuples from box, and frames from other instances.
 
 use crate::harness::{joined, parts};
 use model::{Error, Table, Value};
@@ -14,7 +14,7 @@ const SHIPPED: u8 = 2;
 const REQUEST: u8 = 3;
 
 fn table() -> Arc<Table> {
-    thread_local!(static TABLE: Arc<Table> = super::cluster().node(0).schema().table("t").expect("it was made"));
+    thread_local!(static TABLE: Arc<Table> = super::cluster().node(0).schema().table("t").expect("the table exists"));
     TABLE.with(Arc::clone)
 }
 
@@ -24,7 +24,7 @@ fn decoder() -> Decoder {
     Decoder::new(&table, &projection, table_schema(&table))
 }
 
-/// The first byte says what the rest is.
+/// The first byte selects the decoder for the rest.
 pub fn run(data: &[u8]) {
     let Some((kind, data)) = data.split_first() else { return };
     match *kind {
@@ -73,10 +73,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let batch = TupleBatch { bytes: tuples.concat(), ends: ends.collect(), ..TupleBatch::default() };
     let rows = decoder().decode(&batch).expect("tuples of the table");
     let schema = rows.schema();
-    let mut encoder = Encoder::new(&schema).expect("types that travel");
+    let mut encoder = Encoder::new(&schema).expect("encodable types");
     let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into())))];
     let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.expect("a frame")).collect();
-    let shipped = ship(&schema, &[rows]).expect("rows that travel");
+    let shipped = ship(&schema, &[rows]).expect("encodable rows");
     let request = Request { shipped: [(1, Arc::new(shipped.clone()))].into(), plan: vec![7; 9], ..Request::default() };
     let error = error_frame(&Error::internal("it broke").with_hint("mend it"));
     vec![

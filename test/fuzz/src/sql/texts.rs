@@ -1,11 +1,11 @@
-//! Texts of statements: what is looked at before the parser, what is put into its tokens, and what becomes of its trees.
+//! Fuzzes SQL text: the scan before parsing, its rewriting of tokens, and the printing of syntax trees.
 
 use sql::engine::STACK_BYTES;
 use sql::front::scan::scan;
 use sql::front::{Statement, TextLimits, is_simple, parse};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// Half of what a fiber has: its caller needs some as well.
+/// Half of a fiber's stack, since the caller needs some too.
 const FIBER_STACK_BYTES: usize = 256 << 10;
 
 pub fn run(data: &[u8]) {
@@ -20,23 +20,23 @@ pub fn run(data: &[u8]) {
 fn look(text: &str) {
     let parsed = parse(text).map(|parsed| parsed.statement);
     let scanned = scan(text, &TextLimits::default());
-    // In parentheses of a join they become a query, which says the same in other words. And the parser shows some quotes
-    // as they were not written; `front::views` knows it.
+    // Skip texts that do not round-trip: VALUES in the parentheses of a join becomes an equivalent query, and the
+    // parser prints some quotes differently than they were written (`front::views` handles that).
     let is_changed = |part: &str| text.to_ascii_uppercase().contains(part);
     if ["VALUES", "''", "\\'", "\"\""].into_iter().any(is_changed) {
         return;
     }
-    // What was put into the tokens makes the text complete, and says the same.
+    // The rewritten tokens must scan to themselves and mean the same as the original text.
     if let Some(completed) = scanned.ok().filter(|_| parsed.is_ok()).and_then(|scanned| written(&scanned.tokens)) {
-        let again = scan(&completed, &TextLimits::default()).expect("what was taken once is taken again");
+        let again = scan(&completed, &TextLimits::default()).expect("an accepted text is accepted again");
         assert_eq!(written(&again.tokens).as_ref(), Some(&completed), "{text}");
-        // It may be shown with more parentheses than a text may have.
+        // The printed form may exceed the limit on parentheses.
         let fits = |shown: &String| parse(shown).err().is_none_or(|error| error.code != model::Code::LimitExceeded);
         if let Some(shown) = query(&parsed).filter(fits) {
             assert_eq!(settled(&completed), settled(&shown), "{text}");
         }
     }
-    // Views are kept as such texts. One that can not be read is refused.
+    // Views are stored as printed text. A view whose text cannot be parsed is rejected.
     if let Some(shown) = query(&parsed)
         && let Some(again) = settled(&shown)
     {
@@ -44,7 +44,7 @@ fn look(text: &str) {
     }
 }
 
-/// A query as it is shown once what the parser misreads was written out: after that it stays the same.
+/// Parses and prints a query. After one such round trip the text must not change any more.
 fn settled(text: &str) -> Option<String> {
     query(&parse(text).map(|parsed| parsed.statement))
 }
@@ -56,7 +56,7 @@ fn query<E>(parsed: &Result<Statement, E>) -> Option<String> {
     }
 }
 
-/// The tokens as a text; None where one of them is written in several ways.
+/// Prints the tokens as SQL text; None if one of them has several spellings.
 fn written(tokens: &[TokenWithSpan]) -> Option<String> {
     let spelled = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) => match word.quote_style {

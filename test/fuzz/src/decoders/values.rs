@@ -1,4 +1,4 @@
-//! Values of every type, from MessagePack and from text.
+//! Fuzzes the decoding of values of every type, from MessagePack and from text.
 
 use super::tables::TYPES;
 use crud::cell::Cell;
@@ -34,7 +34,8 @@ fn come_back(value: &Value) {
     assert_eq!(shown(&back), bytes);
 }
 
-/// A row is looked for where it was put, whichever way its key was read.
+/// Checks that a decoded value and its raw bytes hash alike, so that a row is looked up in the bucket where it was
+/// stored.
 fn hash(value: &Value, data: &[u8]) {
     let (mut of_value, mut of_bytes) = (KeyHasher::default(), KeyHasher::default());
     if of_value.push(value).is_ok() {
@@ -43,7 +44,7 @@ fn hash(value: &Value, data: &[u8]) {
     }
 }
 
-/// Both ways into a column keep the same, and what they keep passes for a value of the column.
+/// Checks that the fast and slow paths into a column store the same value, and that it is valid for the column.
 fn write(value: &Value, data: &[u8], ty: ColumnType) {
     let mut out = Vec::new();
     let written = Cell::new(ty).write(&mut Reader::new(data), &mut out);
@@ -57,7 +58,7 @@ fn write(value: &Value, data: &[u8], ty: ColumnType) {
     }
     assert_eq!(written.is_ok(), kept.is_ok(), "{value:?} as {ty}: {written:?}, {kept:?}");
     if let Ok(kept) = kept {
-        // The same bytes but for numbers and texts that were sent in a longer form.
+        // Compare decoded values: numbers and strings may have been sent in a longer encoding.
         let stored = Value::read_stored(&mut Reader::new(&out), ty).expect("what was written can be read");
         let mut wanted = Vec::new();
         kept.write_stored(&mut wanted);

@@ -1,10 +1,10 @@
-//! Log files of Tarantool, of which a newcomer has copied the end.
+//! Fuzzes the reader of Tarantool's log files, whose end a joining instance copies.
 
 use boot::log_file;
 
 pub fn run(data: &[u8]) {
     if let Ok(rows) = log_file::rows(data) {
-        // What is written behind the end takes nothing back.
+        // Appending bytes must never move a position back.
         let longer = [data, &[0xd5, 0x10, 0xad, 0xed]].concat();
         if let Ok(more) = log_file::rows(&longer[..]) {
             assert!(rows.iter().all(|(member, row)| more.get(member).is_some_and(|last| last >= row)));

@@ -1,4 +1,4 @@
-//! IPROTO as it comes from a socket, in pieces: frames, and the calls and answers in them.
+//! Fuzzes IPROTO as it arrives from a socket in pieces: frames, and the calls and responses in them.
 
 use model::msgpack::write_array_len;
 use model::{Code, Error};
@@ -8,7 +8,7 @@ use wire::greeting::{self, GREETING_BYTES};
 use wire::inbound::{Arrival, Inbound};
 use wire::parts::{self, Part, RequestId, Requests};
 
-/// The size of a frame at most: small, so that frames that are too large are tried as well.
+/// The frame size limit. It is small so that oversized frames are tested too.
 const FRAME_BYTES_MAX: usize = 4096;
 
 pub fn run(data: &[u8]) {
@@ -19,9 +19,9 @@ pub fn run(data: &[u8]) {
     let mut inbound = Inbound::new(FRAME_BYTES_MAX);
     let mut requests = Requests::default();
     while !rest.is_empty() {
-        let room = inbound.room();
-        let count = room.len().min(usize::from(*piece) * 8 + 1).min(rest.len());
-        room[..count].copy_from_slice(&rest[..count]);
+        let buffer = inbound.room();
+        let count = buffer.len().min(usize::from(*piece) * 8 + 1).min(rest.len());
+        buffer[..count].copy_from_slice(&rest[..count]);
         rest = &rest[count..];
         inbound.filled(count);
         loop {

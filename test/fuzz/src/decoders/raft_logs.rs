@@ -1,4 +1,4 @@
-//! The Raft log as it is on the disk. Its checksums are put right here, so that what they guard is read.
+//! Fuzzes the on-disk Raft log. Checksums are recomputed here, so that the fuzzed payloads get decoded.
 
 use crate::harness::{joined, parts};
 use consensus::{Config, Log, LogRow, Node, Persist, StateKey};
@@ -45,12 +45,12 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// What a node writes that is alone, leads and takes some entries.
+/// Returns the logs of a single node that becomes leader and accepts some entries.
 pub fn seeds() -> Vec<Vec<u8>> {
     let (log, first) = Log::bootstrap(1);
     let mut node = Node::new(Config::new(1, 7), log).expect("a node on its first log");
     let mut written = vec![first];
-    node.campaign().expect("it may stand");
+    node.campaign().expect("it is a voter");
     let mut seeds = Vec::new();
     for step in 0..4_u8 {
         while node.has_ready() {

@@ -1,4 +1,4 @@
-//! Conditions and defaults as the catalog keeps them: steps that run for each row.
+//! Fuzzes the expression programs in which the catalog stores CHECK conditions and defaults.
 
 use super::tables::TYPES;
 use model::program::{Comparison, Step, Surroundings};
@@ -24,7 +24,7 @@ impl Surroundings for Row {
     }
 }
 
-/// As deep as the catalog lets its entries nest.
+/// The catalog's nesting limit for its entries.
 const DEPTH_MAX: usize = 48;
 
 pub fn run(data: &[u8]) {
@@ -32,7 +32,7 @@ pub fn run(data: &[u8]) {
     deserializer.set_max_depth(DEPTH_MAX);
     let Ok(program) = Program::deserialize(&mut deserializer) else { return };
     let has_wide_cast = program.steps.iter().any(|step| {
-        // The parser bounds lengths; this much may be asked for.
+        // Skip huge CHAR casts, which the parser would have limited.
         matches!(step, Step::Cast(ColumnType::Char { length }) if *length > 10_000)
     });
     if has_wide_cast {

@@ -1,4 +1,4 @@
-//! What users give to roles and tasks: manifests, configurations, tasks, schedules, ids and tokens.
+//! Fuzzes users' inputs to roles and tasks: manifests, configurations, tasks, schedules, ids and tokens.
 
 use catalog::programs::Manifest;
 use serde_json::json;

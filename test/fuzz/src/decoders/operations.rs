@@ -1,4 +1,4 @@
-//! Operations as routers send them to masters, on a storage that has every row, or none.
+//! Fuzzes the operations that routers send to masters, on a store in which every key exists, or none does.
 
 use super::requests::{layout, row};
 use super::tables::{BUCKETS, TABLE};
@@ -96,7 +96,7 @@ pub fn run(data: &[u8]) {
     for at in 0..operations.len() {
         wire::read_answer(&mut Reader::new(answers.get(at))).expect("every operation has an answer");
     }
-    // The same bytes as a router reads answers.
+    // Also decode the same bytes as a response, as a router does.
     if let Ok(wire::Answer::Done(done)) = wire::read_answer(&mut Reader::new(data)) {
         let _ = wire::read_done_rows(done);
     }

@@ -1,4 +1,5 @@
-//! Entries of the later formats, each series on the cluster of `catalog_entries`: seeds for users, roles and placement.
+//! Seeds for the later formats: sequences of entries about users, roles and placement, for the cluster of
+//! `catalog_entries`.
 
 use super::catalog_entries::{newcomer, online, state};
 use catalog::programs::{Archive, Manifest, ProgramChange, Release, RoleChange};
@@ -10,13 +11,14 @@ use sharding::BucketRange;
 use tasks::{QueueChange, Schedule};
 
 pub fn all() -> [Vec<Op>; 3] {
-    [users(), roles(), placement()].map(|story| [vec![Op::RaiseFormat { format: Format::NEWEST }], story].concat())
+    [users(), roles(), placement()]
+        .map(|sequence| [vec![Op::RaiseFormat { format: Format::NEWEST }], sequence].concat())
 }
 
-/// The catalog after a story. None of its entries may be refused: the fuzzer would not get behind it.
-pub fn told(story: &[Op]) -> State {
+/// Returns the catalog after a sequence. No entry may be rejected, or the fuzzer would not reach the code after it.
+pub fn told(sequence: &[Op]) -> State {
     let mut state = state();
-    for op in story {
+    for op in sequence {
         state
             .apply(state.index + 1, &Entry::new(op.clone()))
             .into_result()

@@ -1,4 +1,4 @@
-//! The arguments of `picodata.crud.*`: rows, keys, conditions, updates and options as users send them.
+//! Fuzzes the arguments of `picodata.crud.*`: rows, keys, conditions, updates and options as users send them.
 
 use super::tables::{BUCKETS, TYPES, things};
 use crud::request::Args;
@@ -12,7 +12,7 @@ pub fn layout() -> Layout {
     Layout::new(TABLE.with(Arc::clone))
 }
 
-/// Values that the columns take.
+/// Returns a valid value for each column.
 fn values() -> Vec<Value> {
     let texts = ["7", "t", "1.25", "ab", "2013-01-31", "05:00", "64d22e4d-ac92-4a23-899a-e59f34af5479"];
     let value = |ty| texts.iter().find_map(|word| text::read(word, ty).ok()).unwrap_or(Value::Null);
@@ -60,7 +60,7 @@ fn is_whole(bytes: &[u8]) {
     assert!(reader.skip().is_ok() && reader.is_empty(), "{bytes:x?} is not one object");
 }
 
-/// What was written is a row of the table, is found under its key and can be shown.
+/// Checks that a written tuple is a valid row, has a key in the same bucket, and can be returned to a client.
 fn check_stored(writer: &RowWriter<'_>, bucket: u32, tuple: &[u8]) {
     is_whole(tuple);
     let mut key = Vec::new();
@@ -90,7 +90,7 @@ fn arguments(layout: &Layout, data: &[u8]) {
     }
 }
 
-/// Conditions travel, and choose rows.
+/// Checks that conditions round-trip through the wire format and can be evaluated.
 fn search(writer: &RowWriter<'_>, tuple: &[u8], data: &[u8]) {
     let layout = writer.layout;
     let mut reader = Reader::new(data);

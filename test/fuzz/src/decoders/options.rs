@@ -1,5 +1,5 @@
-//! What a process reads before it has any storage: its options, the small files of its folder, and what other processes
-//! say that look for the cluster.
+//! Fuzzes the inputs that a process reads before `box.cfg`: its options, the small files in its data folder, and
+//! discovery messages.
 
 use boot::{Address, Answer, Config, Followed, Hello, Identity};
 use model::msgpack::{write_map_len, write_str};

@@ -1,4 +1,4 @@
-//! Entries of the log that change the catalog, several in a row, on a cluster that has something to change.
+//! Fuzzes sequences of catalog log entries, applied to a cluster with two instances and a table.
 
 use crate::harness::{joined, parts};
 use catalog::{Entry, Guard, InstanceState, Newcomer, Op, Part, State, TierSpec};
@@ -49,7 +49,7 @@ fn prepare(change: SchemaChange) -> Op {
     Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }
 }
 
-/// The operations that make a cluster of two instances with a table.
+/// The operations that create a cluster of two instances with a table.
 fn beginning() -> Vec<Op> {
     let tier = TierSpec { name: "default".into(), replication_factor: 1, bucket_count: 30, can_vote: true };
     let instance = newcomer(1);
@@ -141,8 +141,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ])
         })
         .collect();
-    for story in super::stories::all().into_iter().chain([beginning()]) {
-        seeds.push(joined(story.into_iter().map(|op| encode(op, Guard::None))));
+    for sequence in super::stories::all().into_iter().chain([beginning()]) {
+        seeds.push(joined(sequence.into_iter().map(|op| encode(op, Guard::None))));
     }
     seeds
 }

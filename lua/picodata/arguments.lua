@@ -1,4 +1,4 @@
--- Checks the words of a command line against the table in commands.lua, and writes the help from the same table.
+-- Parses a command line against the table in commands.lua, and generates the help from the same table.
 
 local fio = require('fio')
 
@@ -6,12 +6,12 @@ local arguments = {}
 
 local HELP_INDENT, HELP_WIDTH = 38, 120
 
---- Raises an error for which the program exits with status 2.
-function arguments.refuse(message, ...)
+--- Raises a usage error, for which the program exits with status 2.
+function arguments.usage_error(message, ...)
     error({usage = message:format(...)})
 end
 
--- A word as it may appear in a message: without the password of an address, or the value of NAME=VALUE.
+-- Quotes a word for a message, hiding the password of an address and the value of NAME=VALUE.
 local function quoted(word)
     return '"' .. word:gsub('^.*@', ''):gsub('=.*', '=...') .. '"'
 end
@@ -20,7 +20,8 @@ local function is_flag(word)
     return word:find('^%-[%-%a]') ~= nil
 end
 
--- Names have neither a colon nor an @; JSON and paths may have both. In an address only a password has a slash.
+-- Whether a word is an address. Names contain neither a colon nor an @; JSON and paths may contain both. In an address
+-- only the password can contain a slash.
 local function is_address(word)
     local is_path = word:find('^%.*/') or not word:find('@') and word:find('^[^:]*/') or fio.path.is_dir(word)
     return word:find('[:@]') and not word:find('^[[{"].*[]}"]$') and not is_path
@@ -42,17 +43,17 @@ local function find_flag(command, name)
         names[i] = flag[1]
     end
     local known = #names > 0 and 'it takes ' .. table.concat(names, ', ') or 'it takes none'
-    arguments.refuse('%s has no option %s; %s', command.name, (name:gsub('^.*@', '')), known)
+    arguments.usage_error('%s has no option %s; %s', command.name, (name:gsub('^.*@', '')), known)
 end
 
 -- Reads the flag at a position, with its value. Returns the position of the next word.
-local function read_flag(command, words, at, given)
+local function read_flag(command, words, at, parsed)
     local name, value = words[at]:match('^(%-%-[^=]+)=(.*)$')
     local flag = find_flag(command, name or words[at])
     local field = field_of(flag)
     if not flag.value then
-        if value then arguments.refuse('%s takes no value', flag[1]) end
-        given[field] = true
+        if value then arguments.usage_error('%s takes no value', flag[1]) end
+        parsed[field] = true
         return at + 1
     end
     if not value then
@@ -60,46 +61,46 @@ local function read_flag(command, words, at, given)
         value = words[at]
     end
     -- SQL may begin with a comment, but no other value looks like a flag.
-    if not value or value:find('^%-%-[%w-]+$') then arguments.refuse('%s needs %s', flag[1], flag.value) end
+    if not value or value:find('^%-%-[%w-]+$') then arguments.usage_error('%s needs %s', flag[1], flag.value) end
     if flag.repeats then
-        given[field] = given[field] or {}
-        table.insert(given[field], value)
-    elseif given[field] then
-        arguments.refuse('%s is given twice', flag[1])
+        parsed[field] = parsed[field] or {}
+        table.insert(parsed[field], value)
+    elseif parsed[field] then
+        arguments.usage_error('%s is given twice', flag[1])
     else
-        given[field] = value
+        parsed[field] = value
     end
     return at + 1
 end
 
--- Removes the address from the words that are no flags, and returns it.
+-- Removes the address from the positional words and returns it.
 local function take_address(command, words)
     local slots = command.arguments or {}
     for at = #words, 1, -1 do
         if is_address(words[at]) then return table.remove(words, at) end
     end
     local last, slot = words[#words], slots[#words]
-    local is_port = last and last:find('^%d+$') and (not slot or slot.is_no_number)
+    local is_port = last and last:find('^%d+$') and (not slot or slot.is_never_numeric)
     local is_host = #words > #slots and command.takes_host_alone and not is_script(last)
     if is_port or is_host then return table.remove(words) end
 end
 
-local function assign_arguments(command, words, given)
+local function assign_arguments(command, words, parsed)
     local slots = command.arguments or {}
     if #words > #slots then
         local last = slots[#slots]
         local hint = last and last.is_list and 'separate names with commas, without spaces'
             or command.reads_script and is_script(words[#slots + 1]) and 'give a script as standard input: < FILE'
             or 'usage: ' .. arguments.synopsis(command)
-        arguments.refuse('%s does not take %s; %s', command.name, quoted(words[#slots + 1]), hint)
+        arguments.usage_error('%s does not take %s; %s', command.name, quoted(words[#slots + 1]), hint)
     end
     for at, slot in ipairs(slots) do
-        if not words[at] and slot.needed then arguments.refuse('%s needs %s', command.name, slot.needed) end
-        given[slot.field] = words[at] and slot.is_list and words[at]:split(',') or words[at]
+        if not words[at] and slot.needed then arguments.usage_error('%s needs %s', command.name, slot.needed) end
+        parsed[slot.field] = words[at] and slot.is_list and words[at]:split(',') or words[at]
     end
 end
 
---- The command that the words begin with, and the words after its name.
+--- Returns the command that the first words name, and the remaining words.
 function arguments.find_command(commands, words)
     local found, length = nil, 0
     for _, command in ipairs(commands) do
@@ -113,32 +114,33 @@ function arguments.find_command(commands, words)
     return found, {unpack(words, length + 1)}
 end
 
---- The arguments and flags of a command by their fields, with `address`, and NAME=VALUE words in `assignments`.
--- Returns nil when the words ask for help. Refuses every word that the command does not take.
+--- Parses the words after the command name into a table of arguments and flags by field, with `address`, and with
+--- NAME=VALUE words in `assignments`. Returns nil for `--help`. Raises a usage error for a word that the command does
+--- not accept.
 function arguments.parse(command, words)
-    local given, plain, at, takes_flags = {assignments = {}}, {}, 1, true
+    local parsed, positional, at, takes_flags = {assignments = {}}, {}, 1, true
     while words[at] do
         local word = words[at]
         local name, value = word:match('^([%w_.-]+)=(.*)$')
         if takes_flags and (word == '--help' or word == '-h') then
             return nil
         elseif takes_flags and word ~= '--' and is_flag(word) then
-            at = read_flag(command, words, at, given)
+            at = read_flag(command, words, at, parsed)
         else
             if takes_flags and word == '--' then
                 takes_flags = false
             elseif name and command.takes_assignments then
-                if given.assignments[name] then arguments.refuse('%s is given twice', name) end
-                given.assignments[name] = value
+                if parsed.assignments[name] then arguments.usage_error('%s is given twice', name) end
+                parsed.assignments[name] = value
             else
-                table.insert(plain, word)
+                table.insert(positional, word)
             end
             at = at + 1
         end
     end
-    given.address = command.connects and take_address(command, plain) or nil
-    assign_arguments(command, plain, given)
-    return given
+    parsed.address = command.connects and take_address(command, positional) or nil
+    assign_arguments(command, positional, parsed)
+    return parsed
 end
 
 -- Help ----------------------------------------------------------------------------------------------------------------
@@ -147,7 +149,7 @@ local function flag_text(flag)
     return flag[1] .. (flag.value and ' ' .. flag.value or '')
 end
 
---- How a command is written, in one line.
+--- Returns the one-line usage of a command.
 function arguments.synopsis(command)
     local parts = {'picodata', command.name}
     for _, slot in ipairs(command.arguments or {}) do
@@ -159,7 +161,7 @@ function arguments.synopsis(command)
     return table.concat(parts, ' ')
 end
 
--- A term with its description in a second column.
+-- Formats a term with its description in a second column.
 local function entry(term, description)
     local lines, line = {}, term
     if #term >= HELP_INDENT - 1 then lines, line = {term}, '' end
@@ -175,7 +177,7 @@ local function entry(term, description)
     return table.concat(lines, '\n')
 end
 
---- The help for a list of commands; `with_flags` describes each flag too.
+--- Returns the help for a list of commands; `with_flags` adds a line for each flag.
 function arguments.help(commands, with_flags)
     local lines = {}
     for _, command in ipairs(commands) do

@@ -1,6 +1,6 @@
--- The command `picodata`: finds the command in the table of commands.lua, runs it, and reports its errors.
+-- The entry point of the CLI: finds the command in the table of commands.lua, runs it, and reports its errors.
 --
--- The exit status is 0, 1 when the work failed, 2 for an invalid command line, and 3 for an unhealthy cluster or role.
+-- The exit status is 0 on success, 1 on failure, 2 for an invalid command line, and 3 for an unhealthy cluster or role.
 
 local arguments = require('picodata.arguments')
 local COMMANDS = require('picodata.commands')
@@ -12,15 +12,15 @@ local FOOTER = [[
 ADDRESS is [USER:PASSWORD@]HOST:PORT, by default admin at 127.0.0.1:3301. The password can also be in the environment
 variable PICODATA_PASSWORD. `picodata help COMMAND` describes the options of a command.]]
 
-local ASKS_FOR_HELP = {help = true, ['--help'] = true, ['-h'] = true}
+local HELP_WORDS = {help = true, ['--help'] = true, ['-h'] = true}
 
 local function fail(message, status)
     io.stderr:write('picodata: ' .. message .. '\n')
     return status
 end
 
--- The commands whose names begin with these words.
-local function commands_below(words)
+-- Returns the commands whose names begin with these words.
+local function commands_with_prefix(words)
     local prefix, found = table.concat(words, ' ') .. ' ', {}
     for _, command in ipairs(COMMANDS) do
         if (command.name .. ' '):startswith(prefix) then table.insert(found, command) end
@@ -33,16 +33,16 @@ local function help(commands, with_flags)
 end
 
 local function print_help(topic)
-    local commands = commands_below(topic)
+    local commands = commands_with_prefix(topic)
     print(#commands > 0 and help(commands, true) or help(COMMANDS))
     return 0
 end
 
--- The words name no command: they ask for help, or are a mistake.
-local function explain(words)
-    if ASKS_FOR_HELP[words[1]] then return print_help({unpack(words, 2)}) end
-    local group = commands_below({words[1]})
-    if #group > 0 and ASKS_FOR_HELP[words[2]] then return print_help({words[1]}) end
+-- Handles words that name no command: either a request for help or a usage error.
+local function handle_unknown_command(words)
+    if HELP_WORDS[words[1]] then return print_help({unpack(words, 2)}) end
+    local group = commands_with_prefix({words[1]})
+    if #group > 0 and HELP_WORDS[words[2]] then return print_help({words[1]}) end
     io.stderr:write(help(#group > 0 and group or COMMANDS) .. '\n')
     if #words == 0 then return 2 end
     if #group > 0 and #words == 1 then return fail(words[1] .. ' needs one of the subcommands above', 2) end
@@ -52,20 +52,20 @@ end
 
 local function run(words, program)
     local command, rest = arguments.find_command(COMMANDS, words)
-    if not command then return explain(words) end
-    local given = arguments.parse(command, rest)
-    if not given then return print_help({unpack(words, 1, #words - #rest)}) end
-    given.program = program
-    return command.run(given)
+    if not command then return handle_unknown_command(words) end
+    local parsed = arguments.parse(command, rest)
+    if not parsed then return print_help({unpack(words, 1, #words - #rest)}) end
+    parsed.program = program
+    return command.run(parsed)
 end
 
---- Runs a command line of `program`. Returns the exit status, or nil when the process goes on as an instance.
+--- Runs a command line of `program`. Returns the exit status, or nil if the process keeps running as an instance.
 function cli.main(words, program)
     io.stdout:setvbuf('line')
     local ok, result = pcall(run, {unpack(words)}, program)
     if ok then return result end
     if type(result) == 'table' and result.usage then return fail(result.usage, 2) end
-    if result == output.READER_HAS_LEFT then return 1 end
+    if result == output.PIPE_CLOSED then return 1 end
     if type(result) == 'cdata' then return fail(('error %d: %s'):format(result.code, result.message), 1) end
     return fail(tostring(result), 1)
 end

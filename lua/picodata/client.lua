@@ -1,4 +1,4 @@
--- Connections of the command line to a running instance.
+-- Connections from the CLI to a running instance.
 
 local net_box = require('net.box')
 
@@ -7,23 +7,23 @@ local client = {}
 local CONNECT_TIMEOUT_S = 5
 local DEFAULT_HOST, DEFAULT_PORT = '127.0.0.1', '3301'
 
---- Reads an address: `{host=, port=, user=, password=}`. Raises what is wrong with it, without its password.
+--- Parses an address into `{host=, port=, user=, password=}`. The error for an invalid address omits the password.
 function client.address(text)
-    local userinfo, place = text:match('^(.*)@([^@]*)$')
-    place = place or text
+    local userinfo, host_port = text:match('^(.*)@([^@]*)$')
+    host_port = host_port or text
     local user, password = (userinfo or 'admin'):match('^([^:]*):?(.*)$')
     if password == '' then password = os.getenv('PICODATA_PASSWORD') end
-    local host, port = place:match('^()(%d+)$')
-    if host then host = '' else host, port = place:match('^%[([%x:.]+)%]:?(%d*)$') end
-    if not host then host, port = place:match('^([^:]*):?(%d*)$') end
-    if not host then error(('"%s" is not an address; write HOST:PORT'):format(place), 0) end
+    local host, port = host_port:match('^()(%d+)$')
+    if host then host = '' else host, port = host_port:match('^%[([%x:.]+)%]:?(%d*)$') end
+    if not host then host, port = host_port:match('^([^:]*):?(%d*)$') end
+    if not host then error(('"%s" is not an address; write HOST:PORT'):format(host_port), 0) end
     return {
         host = host ~= '' and host or DEFAULT_HOST, port = port ~= '' and port or DEFAULT_PORT,
         user = user, password = password,
     }
 end
 
--- The advice for a connection that failed. Only an instance that sent its greeting can have refused the password.
+-- Returns the hint for a failed connection. The password can be at fault only if the instance sent its greeting.
 local function hint(connection, address, reason)
     if not connection.peer_uuid and not reason:find('credentials') and not reason:find('[Uu]ser') then
         return '; check the address, and that the instance runs'
@@ -33,7 +33,7 @@ local function hint(connection, address, reason)
     return reason:find('credentials') and '; check the user and the password' or ''
 end
 
---- A connection to an instance. Raises a message that names the address when there is none.
+--- Connects to an instance. On failure raises an error that names the address.
 function client.connect(text)
     local address = client.address(text or '')
     local options = {user = address.user, password = address.password, connect_timeout = CONNECT_TIMEOUT_S}
@@ -46,18 +46,18 @@ function client.connect(text)
     return connection
 end
 
---- An instance's view of the cluster. Without a leader that is old, so `silent` names the instances that do not
--- answer now.
+--- Returns the cluster status as the instance sees it. Without a leader the status is stale, so the field `silent` then
+--- lists the instances that do not respond now.
 function client.status(connection)
     local status = connection:call('picodata.status')
     if status.leader == nil then
-        local answers = {}
+        local is_responding = {}
         for _, instance in ipairs(connection:call('picodata.queries').instances) do
-            answers[instance.name] = not instance.error
+            is_responding[instance.name] = not instance.error
         end
         status.silent = {}
         for _, instance in ipairs(status.instances) do
-            if instance.state ~= 'Expelled' and not answers[instance.name] then
+            if instance.state ~= 'Expelled' and not is_responding[instance.name] then
                 table.insert(status.silent, instance.name)
             end
         end
@@ -65,20 +65,20 @@ function client.status(connection)
     return status
 end
 
---- The options that the console needs to run statements on the instance at an address.
+--- Returns the options that the console needs to run statements on the instance at an address.
 function client.session(address)
     local connection = client.connect(address)
-    -- The session's number, by which the instance knows its statements.
-    local number = connection:call('picodata.queries').session
+    -- The session id, which identifies this connection's statements in `picodata.queries`.
+    local session_id = connection:call('picodata.queries').session
     local function cancel()
         local other = client.connect(address)
         local name = other:call('picodata.status').name
         for _, query in ipairs(other:call('picodata.queries').queries) do
-            if query.instance == name and query.session == number then
+            if query.instance == name and query.session == session_id then
                 return other:call('picodata.cancel', {query.id})
             end
         end
-        error('the statement can not be cancelled', 0)
+        error('the statement cannot be cancelled', 0)
     end
     return {
         execute = function(...) return connection:call('picodata.sql', {...}) end,

@@ -1,5 +1,5 @@
--- The commands that run an instance and operate a cluster. They call the same public functions as any client.
--- Each gets its parsed command line (see commands.lua), and returns the exit status or raises.
+-- The commands that run an instance and administer a cluster. They call the same public functions as any client. Each
+-- receives its parsed command line (see commands.lua), and returns the exit status or raises.
 
 local arguments = require('picodata.arguments')
 local client = require('picodata.client')
@@ -12,23 +12,23 @@ local commands = {}
 
 local BOOLEANS = {['true'] = true, on = true, yes = true, ['false'] = false, off = false, no = false}
 
-local function call(given, name, ...)
-    return client.connect(given.address):call('picodata.' .. name, {...})
+local function call(args, name, ...)
+    return client.connect(args.address):call('picodata.' .. name, {...})
 end
 
--- Prints the result as JSON if that was asked for, and otherwise with a function.
-local function show(given, result, print_text)
-    if given.json then output.json(result) else print_text(result) end
+-- Prints the result as JSON with `--json`, and with `print_text` otherwise.
+local function show(args, result, print_text)
+    if args.json then output.json(result) else print_text(result) end
     return 0
 end
 
-local function say(text, ...)
+local function print_line(text, ...)
     output.line(text:format(...))
     return 0
 end
 
 local function print_plan(plan)
-    return say('%s', table.concat(plan.lines, '\n'))
+    return print_line('%s', table.concat(plan.lines, '\n'))
 end
 
 local function find(list, name)
@@ -38,31 +38,31 @@ local function find(list, name)
 end
 
 function commands.version()
-    return say('picodata %s on Tarantool %s', require('picodata.version'), _TARANTOOL)
+    return print_line('picodata %s on Tarantool %s', require('picodata.version'), _TARANTOOL)
 end
 
---- Returns no status: the process goes on and serves.
-function commands.run(given)
-    require('picodata').start(yaml_file.options(given.file))
+--- Returns no exit status: the process keeps running as an instance.
+function commands.run(args)
+    require('picodata').start(yaml_file.options(args.file))
 end
 
-function commands.sql(given)
-    if given.csv and given.json then arguments.refuse('sql takes either --csv or --json') end
-    local session = client.session(given.address)
-    session.force, session.dry_run = given.force, given.dry_run
-    session.format = given.csv and 'csv' or given.json and 'json' or nil
-    if given.texts then return console.run_texts(given.texts, session) and 0 or 1 end
+function commands.sql(args)
+    if args.csv and args.json then arguments.usage_error('sql takes either --csv or --json') end
+    local session = client.session(args.address)
+    session.force, session.dry_run = args.force, args.dry_run
+    session.format = args.csv and 'csv' or args.json and 'json' or nil
+    if args.texts then return console.run_texts(args.texts, session) and 0 or 1 end
     return console.run(session) and 0 or 1
 end
 
-function commands.status(given)
-    local status = client.status(client.connect(given.address))
-    show(given, status, report.print)
+function commands.status(args)
+    local status = client.status(client.connect(args.address))
+    show(args, status, report.print)
     return report.is_healthy(status) and 0 or 3
 end
 
-function commands.queries(given)
-    return show(given, call(given, 'queries'), function(running)
+function commands.queries(args)
+    return show(args, call(args, 'queries'), function(running)
         local rows = {}
         for i, query in ipairs(running.queries) do
             local seconds = math.floor(query.seconds * 10) / 10
@@ -70,41 +70,44 @@ function commands.queries(given)
         end
         output.rows(rows, {'id', 'user', 'seconds', 'text'})
         for _, instance in ipairs(running.instances) do
-            if instance.error then say('The statements of %s are not listed: %s', instance.name, instance.error) end
+            if instance.error then
+                print_line('The statements of %s are not listed: %s', instance.name, instance.error)
+            end
         end
     end)
 end
 
-function commands.cancel(given)
-    if not call(given, 'cancel', given.id) then
-        error(('no statement %s is running; `picodata queries` lists them'):format(given.id), 0)
+function commands.cancel(args)
+    if not call(args, 'cancel', args.id) then
+        error(('no statement %s is running; `picodata queries` lists them'):format(args.id), 0)
     end
-    return say('%s is cancelled', given.id)
+    return print_line('%s is cancelled', args.id)
 end
 
-function commands.switchover(given)
-    return say('%s is the master of %s', call(given, 'switchover', given.replicaset, given.instance), given.replicaset)
+function commands.switchover(args)
+    local master = call(args, 'switchover', args.replicaset, args.instance)
+    return print_line('%s is the master of %s', master, args.replicaset)
 end
 
-function commands.plan(given)
-    return show(given, call(given, 'plan'), print_plan)
+function commands.plan(args)
+    return show(args, call(args, 'plan'), print_plan)
 end
 
-function commands.weight(given)
-    local weight = tonumber(given.weight) or given.weight
-    local plan = call(given, 'set_weight', given.replicaset, weight, given.dry_run and {dry_run = true})
-    return given.dry_run and print_plan(plan) or say('the weight of %s is %s', given.replicaset, given.weight)
+function commands.weight(args)
+    local weight = tonumber(args.weight) or args.weight
+    local plan = call(args, 'set_weight', args.replicaset, weight, args.dry_run and {dry_run = true})
+    return args.dry_run and print_plan(plan) or print_line('the weight of %s is %s', args.replicaset, args.weight)
 end
 
-function commands.balance(given)
-    local plan = call(given, 'balance', tonumber(given.speed) or given.speed, given.dry_run and {dry_run = true})
-    if given.dry_run then return print_plan(plan) end
-    local said = {on = 'moves run at full speed', off = 'moves are paused'}
-    return say(said[given.speed] or 'moves run at up to %s MiB a second', given.speed)
+function commands.balance(args)
+    local plan = call(args, 'balance', tonumber(args.speed) or args.speed, args.dry_run and {dry_run = true})
+    if args.dry_run then return print_plan(plan) end
+    local messages = {on = 'moves run at full speed', off = 'moves are paused'}
+    return print_line(messages[args.speed] or 'moves run at up to %s MiB a second', args.speed)
 end
 
-function commands.settings(given)
-    return show(given, call(given, 'settings'), function(settings)
+function commands.settings(args)
+    return show(args, call(args, 'settings'), function(settings)
         local rows = {}
         for i, setting in ipairs(settings) do
             rows[i] = {setting.name, setting.value, setting.default, setting.meaning}
@@ -113,60 +116,60 @@ function commands.settings(given)
     end)
 end
 
-function commands.set(given)
-    local connection = client.connect(given.address)
-    local setting, word = find(connection:call('picodata.settings'), given.name), given.value:lower()
+function commands.set(args)
+    local connection = client.connect(args.address)
+    local setting, word = find(connection:call('picodata.settings'), args.name), args.value:lower()
     if word == 'default' then
-        connection:call('picodata.set_setting', {given.name, box.NULL})
-        return say('%s is %s, its default', given.name, setting.default)
+        connection:call('picodata.set_setting', {args.name, box.NULL})
+        return print_line('%s is %s, its default', args.name, setting.default)
     end
     local value = BOOLEANS[word]
-    if value == nil then value = tonumber(word) or given.value end
-    connection:call('picodata.set_setting', {given.name, value})
-    return say('%s is %s', given.name, value)
+    if value == nil then value = tonumber(word) or args.value end
+    connection:call('picodata.set_setting', {args.name, value})
+    return print_line('%s is %s', args.name, value)
 end
 
--- Describes the effect of an expulsion on its replicaset's rows. `leaves` has the names of all that are expelled.
-local function departure(status, instance, leaves)
-    if instance.state == 'Expelled' then return 'has left already' end
+-- Describes how expelling an instance affects its replicaset's rows. `expelled` is the set of all names being expelled.
+local function describe_expel(status, instance, expelled)
+    if instance.state == 'Expelled' then return 'is already expelled' end
     local buckets, staying, has_spare = {}, {}, false
     for _, replicaset in ipairs(status.replicasets) do buckets[replicaset.name] = replicaset.buckets end
     if (buckets[instance.replicaset] or 0) == 0 then return 'is leaving: it has no rows' end
     for _, other in ipairs(status.instances) do
-        if other.state ~= 'Expelled' and not other.leaving and not leaves[other.name] then
+        if other.state ~= 'Expelled' and not other.leaving and not expelled[other.name] then
             if other.replicaset == instance.replicaset then table.insert(staying, other.name) end
             local is_spare = other.tier == instance.tier and (buckets[other.replicaset] or 0) == 0
             has_spare = has_spare or is_spare and other.state == 'Online'
         end
     end
-    if #staying == 0 then return 'is leaving: its rows go to others first' end
+    if #staying == 0 then return 'is leaving: its rows move to other replicasets first' end
     local copies = #staying == 1 and 'a single copy' or #staying .. ' copies'
     local rest = ('%s of %s, on %s'):format(copies, instance.replicaset, table.concat(staying, ', '))
     if has_spare then return ('is leaving: a spare can take its place beside %s'):format(rest) end
     return ('is leaving, and no spare can take its place: that leaves %s'):format(rest)
 end
 
-function commands.expel(given)
-    local connection, names = client.connect(given.address), given.instances
+function commands.expel(args)
+    local connection, names = client.connect(args.address), args.instances
     local before = connection:call('picodata.status')
-    local options = (given.cancel or given.dry_run) and {cancel = given.cancel, dry_run = given.dry_run}
+    local options = (args.cancel or args.dry_run) and {cancel = args.cancel, dry_run = args.dry_run}
     local plan = connection:call('picodata.expel', {#names > 1 and names or names[1], options})
-    if given.dry_run then return print_plan(plan) end
-    if given.cancel then return say('%s stays', table.concat(names, ' stays\n')) end
-    -- The instance that was asked may be the one that leaves.
+    if args.dry_run then return print_plan(plan) end
+    if args.cancel then return print_line('%s stays', table.concat(names, ' stays\n')) end
+    -- This call can fail: the connected instance may be the one that is expelled.
     local has_answered, after = pcall(connection.call, connection, 'picodata.status')
-    local leaves, is_pending = {}, false
-    for _, name in ipairs(names) do leaves[name] = true end
+    local expelled, is_pending = {}, false
+    for _, name in ipairs(names) do expelled[name] = true end
     for _, name in ipairs(names) do
         local instance = find(before.instances, name)
-        say('%s %s', name, instance and departure(before, instance, leaves) or 'is leaving')
+        print_line('%s %s', name, instance and describe_expel(before, instance, expelled) or 'is leaving')
         is_pending = is_pending or not instance or instance.state ~= 'Expelled'
     end
     for _, name in ipairs(names) do
         local work = has_answered and find(after.work or {}, 'expel ' .. name)
-        if work and work.waits then say('%s %s', name, work.why) end
+        if work and work.waits then print_line('%s %s', name, work.why) end
     end
-    if is_pending then say('it is out when `picodata status` says Expelled; its process ends by itself') end
+    if is_pending then print_line('it is removed when `picodata status` shows Expelled; its process then exits') end
     return 0
 end
 
@@ -182,42 +185,45 @@ local function print_labels(by_instance)
     output.rows(rows, {'instance', 'labels'})
 end
 
-function commands.labels(given)
-    local has_changes = next(given.assignments) ~= nil
-    if has_changes and not given.instance then arguments.refuse('labels needs the name of the instance to change') end
-    local connection, by_instance = client.connect(given.address), {}
+function commands.labels(args)
+    local has_changes = next(args.assignments) ~= nil
+    if has_changes and not args.instance then
+        arguments.usage_error('labels needs the name of the instance to change')
+    end
+    local connection, by_instance = client.connect(args.address), {}
     for _, instance in ipairs(connection:call('picodata.status').instances) do
-        if instance.state ~= 'Expelled' and (given.instance or instance.name) == instance.name then
-            by_instance[instance.name] = instance.labels or error('this instance runs a build that shows no labels', 0)
+        if instance.state ~= 'Expelled' and (args.instance or instance.name) == instance.name then
+            by_instance[instance.name] = instance.labels or error('this build does not report labels', 0)
         end
     end
-    if given.instance and not by_instance[given.instance] then
-        error(('there is no instance "%s"'):format(given.instance), 0)
+    if args.instance and not by_instance[args.instance] then
+        error(('there is no instance "%s"'):format(args.instance), 0)
     end
     if has_changes then
-        local labels = by_instance[given.instance]
-        for name, value in pairs(given.assignments) do labels[name] = value ~= '' and value or nil end
-        connection:call('picodata.set_labels', {given.instance, labels})
+        local labels = by_instance[args.instance]
+        for name, value in pairs(args.assignments) do labels[name] = value ~= '' and value or nil end
+        connection:call('picodata.set_labels', {args.instance, labels})
     end
-    return show(given, by_instance, print_labels)
+    return show(args, by_instance, print_labels)
 end
 
-function commands.backup(given)
-    return show(given, call(given, 'backup', given.folder), function(copy)
-        say('%s has %d bytes', copy.folder, tonumber(copy.bytes))
+function commands.backup(args)
+    return show(args, call(args, 'backup', args.folder), function(backup)
+        print_line('%s has %d bytes', backup.folder, tonumber(backup.bytes))
     end)
 end
 
-function commands.recover(given)
-    local connection = client.connect(given.address)
-    local plan = connection:call('picodata.recover', {{lost = given.instances}})
-    say('%s', plan.summary)
-    if given.dry_run then return 0 end
-    io.stdout:write(('Type %q to go on: '):format(plan.confirm))
+function commands.recover(args)
+    local connection = client.connect(args.address)
+    local plan = connection:call('picodata.recover', {{lost = args.instances}})
+    print_line('%s', plan.summary)
+    if args.dry_run then return 0 end
+    io.stdout:write(('Type %q to continue: '):format(plan.confirm))
     io.stdout:flush()
     if io.stdin:read('*l') ~= plan.confirm then error('nothing was done', 0) end
-    connection:call('picodata.recover', {{lost = given.instances, confirm = plan.confirm}})
-    return say('they are given up; if the majority was lost, the instance begins again, and the others follow it')
+    connection:call('picodata.recover', {{lost = args.instances, confirm = plan.confirm}})
+    return print_line('the lost instances are removed; if the majority was lost, this instance restarts'
+        .. ' and the others follow it')
 end
 
 return commands

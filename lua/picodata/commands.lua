@@ -1,12 +1,13 @@
--- The table of all commands. The parser accepts only what is listed here, and the help is written from it.
+-- The table of all commands. The parser accepts only the commands and flags listed here, and the help is generated from
+-- it.
 --
 --   name, alias        the words that select the command
---   arguments          in order: {'AS SHOWN', field =, needed = what is missing without it, is_list =, is_no_number =}
+--   arguments          in order: {'AS SHOWN', field =, needed = text for "needs ...", is_list =, is_never_numeric =}
 --   flags              {'--name', value = 'AS SHOWN', help =, repeats =, field =}; a flag without `value` is a switch
---   takes_assignments  it takes NAME=VALUE words
---   connects           it takes an ADDRESS; with `takes_host_alone` also a host without a port, as its last word
---   reads_script       it reads SQL from standard input, which its usage error says when a file is named
---   run                gets the parsed command line, and returns the exit status or raises
+--   takes_assignments  accepts NAME=VALUE words
+--   connects           accepts an ADDRESS; with `takes_host_alone` also a host without a port, as the last word
+--   reads_script       reads SQL from standard input; the usage error says so if a file is passed as an argument
+--   run                receives the parsed command line, and returns the exit status or raises
 
 local cluster = require('picodata.cluster_cli')
 local role = require('picodata.role_cli')
@@ -23,7 +24,7 @@ local INSTANCES = {'NAME,...', field = 'instances', needed = 'the names of insta
 
 -- The demo is loaded only when it runs.
 local function demo(action)
-    return function(given) return require('picodata.demo')[action](given.program) end
+    return function(args) return require('picodata.demo')[action](args.program) end
 end
 
 return {
@@ -43,7 +44,7 @@ return {
         connects = true, takes_host_alone = true, reads_script = true, run = cluster.sql,
     },
     {
-        name = 'status', summary = 'show instances, replicasets and work; exits with 3 while the cluster is unhealthy',
+        name = 'status', summary = 'show instances, replicasets and jobs; exits with 3 while the cluster is unhealthy',
         flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.status,
     },
     {
@@ -56,11 +57,11 @@ return {
         connects = true, run = cluster.cancel,
     },
     {
-        name = 'switchover', summary = 'make another member the master',
+        name = 'switchover', summary = 'make another member of a replicaset its master',
         arguments = {REPLICASET, INSTANCE}, connects = true, takes_host_alone = true, run = cluster.switchover,
     },
     {
-        name = 'plan', summary = 'show the next moves, or why there are none',
+        name = 'plan', summary = 'show the next bucket moves, or why there are none',
         flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.plan,
     },
     {
@@ -69,7 +70,7 @@ return {
         flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.weight,
     },
     {
-        name = 'balance', summary = 'resume or pause moves, or limit their speed',
+        name = 'balance', summary = 'resume or pause bucket moves, or limit their speed',
         arguments = {{'on|off|MIB_PER_S', field = 'speed', needed = 'on, off or MiB a second'}},
         flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.balance,
     },
@@ -95,7 +96,7 @@ return {
         arguments = {INSTANCE}, takes_assignments = true, flags = {JSON}, connects = true, run = cluster.labels,
     },
     {
-        name = 'backup', summary = "copy an instance's data to a new folder on its machine, while it serves",
+        name = 'backup', summary = "copy a running instance's data to a new folder on its machine",
         arguments = {FOLDER}, flags = {JSON}, connects = true, takes_host_alone = true, run = cluster.backup,
     },
     {
@@ -103,15 +104,15 @@ return {
         arguments = {INSTANCES}, flags = {DRY_RUN}, connects = true, takes_host_alone = true, run = cluster.recover,
     },
     {
-        name = 'role new', summary = 'create the folder of a role that works as it is',
+        name = 'role new', summary = 'create a working role from a template',
         arguments = {FOLDER}, run = role.new,
     },
     {
-        name = 'role test', summary = 'run its tests on a temporary cluster',
+        name = 'role test', summary = "run a role's tests on a temporary cluster",
         arguments = {FOLDER}, takes_assignments = true, flags = {CONFIG}, run = role.test,
     },
     {
-        name = 'role deploy', summary = 'deploy it to the cluster',
+        name = 'role deploy', summary = 'deploy a role to the cluster',
         arguments = {FOLDER}, takes_assignments = true,
         flags = {
             CONFIG,
@@ -128,21 +129,21 @@ return {
     },
     {
         name = 'role status', summary = 'show versions and health; exits with 3 while a role is unhealthy',
-        arguments = {{'ROLE', field = 'role', is_no_number = true}}, flags = {JSON}, connects = true, run = role.status,
+        arguments = {{'ROLE', field = 'role', is_never_numeric = true}}, flags = {JSON}, connects = true, run = role.status,
     },
     {
-        name = 'role configure', summary = 'change its configuration; the value `default` resets an entry',
+        name = 'role configure', summary = "change a role's configuration; `default` resets an entry",
         arguments = {ROLE}, takes_assignments = true, flags = {CONFIG}, connects = true, run = role.configure,
     },
     {
-        name = 'role rollback', summary = 'return to the previous version',
+        name = 'role rollback', summary = 'roll a role back to its previous version',
         arguments = {ROLE}, flags = {{'--down', help = 'undo migrations too'}}, connects = true, run = role.rollback,
     },
     {
         name = 'role drop', summary = 'stop and remove a role; its tables stay',
         arguments = {ROLE},
         flags = {
-            {'--force', help = 'drop it even if its tasks wait or run'},
+            {'--force', help = 'drop the role even if it has waiting or running tasks'},
             {'--forget-migrations', help = 'let the next deploy run all migrations again'},
         },
         connects = true, run = role.drop,
@@ -151,7 +152,7 @@ return {
         name = 'demo start', alias = 'demo', summary = 'start four instances with the nycflights13 data in ./.run',
         run = demo('start'),
     },
-    {name = 'demo sql', summary = 'open an SQL prompt on them', run = demo('sql')},
-    {name = 'demo stop', summary = 'stop them; their data stays', run = demo('stop')},
+    {name = 'demo sql', summary = 'open an SQL prompt on the demo cluster', run = demo('sql')},
+    {name = 'demo stop', summary = 'stop the demo cluster and keep its data', run = demo('stop')},
     {name = '--version', alias = 'version', summary = 'print the version', run = cluster.version},
 }

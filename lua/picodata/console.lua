@@ -1,7 +1,7 @@
 -- The SQL console: reads statements that may span lines, runs them, prints tables and times.
 --
--- In comes a session: how to execute a statement, how to ask for the status. It knows nothing of where the statements
--- run: `picodata.console()` gives it the functions of the own process, the command line those of a connection.
+-- The caller supplies the functions that execute a statement and fetch the status, so the console does not depend on
+-- where statements run: `picodata.console()` passes local functions, and the CLI passes calls over a connection.
 
 local clock = require('clock')
 local fio = require('fio')
@@ -14,16 +14,16 @@ local terminal = require('picodata.terminal')
 
 local console = {}
 
--- The exit status that shells give a program which Ctrl-C has ended.
+-- The exit status that shells report for a program stopped by Ctrl-C.
 local INTERRUPTED_STATUS = 130
 
 local HELP = [[
 End a statement with a semicolon; it may span lines.
   \d          tables            \d NAME     columns and indexes of a table
-  \s          status            \timing     switch times on and off
-  \i FILE     run a file        \password [USER]   set a password, unseen
-  \q          leave (or Ctrl-D)
-Ctrl-C drops what is typed, and ends the statement that runs.]]
+  \s          status            \timing     turn timing on or off
+  \i FILE     run a file        \password [USER]   set a password without showing it
+  \q          quit (or Ctrl-D)
+Ctrl-C clears the input, or cancels the running statement.]]
 
 local TABLES = [[
     SELECT t.name, t.distribution, t.engine, count(*)
@@ -34,24 +34,24 @@ local INDEXES = [[
     SELECT name, columns, is_unique, is_primary FROM _pico_index WHERE table_name = '%s'
     ORDER BY is_primary DESC, name]]
 
--- Says what went wrong, and where in a script: `source` is the name of its file, or empty; nil for what was typed. The
--- server counts lines from the beginning of the statement.
+-- Prints an error with its position in the script. `source` is the file name, empty for a script without one, and nil
+-- for interactive input. The server counts lines from the beginning of the statement, so its position is adjusted.
 local function print_error(err, item, source)
     local text = type(err) == 'cdata' and err.message or tostring(err)
     local code = type(err) == 'cdata' and err.code and (' %d'):format(err.code) or ''
-    local place = ''
+    local position = ''
     if source then
         local count
         text, count = text:gsub(' at line (%d+), column (%d+)', function(line, column)
             if line == '1' then column = column + item.column end
             return (' at line %d, column %d'):format(line + item.line - 1, column)
         end, 1)
-        place = (source ~= '' and ' in ' .. source or '') .. (count == 0 and (' at line %d'):format(item.line) or '')
+        position = (source ~= '' and ' in ' .. source or '') .. (count == 0 and (' at line %d'):format(item.line) or '')
     end
-    io.stderr:write(('ERROR%s%s: %s\n'):format(code, place, text))
+    io.stderr:write(('ERROR%s%s: %s\n'):format(code, position, text))
 end
 
--- One conversation: `failed` once anything went wrong, `finished` when it is to end.
+-- One console session. `failed` is set after any error, and `finished` when the user quits.
 local Session = {}
 Session.__index = Session
 
@@ -61,14 +61,14 @@ local function new_session(options)
     return session
 end
 
--- Ctrl-C ends the running statement, or drops what is typed. The process ends where there is neither, and when a
--- statement goes on all the same.
+-- Handles Ctrl-C: cancels the running statement, or clears the input line. Exits if there is neither, or if the
+-- statement was already cancelled and is still running.
 function Session:interrupt()
     if self.is_running and not self.is_cancelled then
         self.is_cancelled = true
         if self.interrupt_line then io.write('\n') end
         local ok, failure = pcall(self.options.cancel)
-        if not ok then io.stderr:write(('%s; Ctrl-C leaves\n'):format(failure)) end
+        if not ok then io.stderr:write(('%s; press Ctrl-C again to quit\n'):format(failure)) end
     elseif self.interrupt_line and not self.is_running then
         self.interrupt_line()
     else
@@ -93,48 +93,48 @@ function Session:execute(item, source)
     if not is_accepted then return self:fail(parameter, item, source) end
     if parameter then return self:set(parameter) end
     if self.options.dry_run and script.is_transaction(item.text) then
-        return self:fail('a transaction has no dry run: give its statements without BEGIN and COMMIT', item, source)
+        return self:fail('a transaction has no dry run: pass its statements without BEGIN and COMMIT', item, source)
     end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
     local text = (self.options.dry_run and 'EXPLAIN ' or '') .. item.text
-    local ok, answer = pcall(self.options.execute, text, {}, self.timeout and {timeout = self.timeout})
+    local ok, result = pcall(self.options.execute, text, {}, self.timeout and {timeout = self.timeout})
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
-    if not ok then return self:fail(answer, item, source) end
-    output.result(answer, self.options.format)
+    if not ok then return self:fail(result, item, source) end
+    output.result(result, self.options.format)
     if self.timing then print(('%.1f ms'):format(took_ms)) end
     return true
 end
 
--- The columns of a table or a view, and the indexes of a table.
+-- Prints the columns of a table or a view, and the indexes of a table.
 local function describe(session, name)
     local execute = session.options.execute
-    -- Says so where there is no such table.
+    -- Raises if the table does not exist.
     local metadata = execute(('SELECT * FROM %s LIMIT 0'):format(name)).metadata
-    local plain = (name:match('^"(.*)"$') or name:lower()):gsub('""', '"'):gsub("'", "''")
+    local literal = (name:match('^"(.*)"$') or name:lower()):gsub('""', '"'):gsub("'", "''")
     local rows = {}
-    for _, column in ipairs(execute(COLUMNS:format(plain)).rows) do
+    for _, column in ipairs(execute(COLUMNS:format(literal)).rows) do
         table.insert(rows, {column[1], column[2], column[3] and '' or 'not null'})
     end
     if #rows == 0 then
         for _, column in ipairs(metadata) do table.insert(rows, {column.name, column.type, ''}) end
     end
     output.rows(rows, {'column', 'type', ''})
-    for _, index in ipairs(execute(INDEXES:format(plain)).rows) do
+    for _, index in ipairs(execute(INDEXES:format(literal)).rows) do
         local index_name, columns, is_unique, is_primary = unpack(index)
         local kind = (is_unique and 'unique index ' or 'index ') .. index_name
         print(('%s (%s)'):format(is_primary and 'primary key' or kind, columns))
     end
 end
 
--- Sets a password without sending it: the instance gets what it keeps in its place.
+-- Sets a password without sending it: the instance receives only the verifier.
 local function set_password(session, user)
     if session.options.dry_run then error('\\password has no dry run', 0) end
-    if not terminal.is_terminal(0) then error('\\password asks at a terminal; scripts use ALTER USER', 0) end
+    if not terminal.is_terminal(0) then error('\\password needs a terminal; use ALTER USER in scripts', 0) end
     local first, second = terminal.read_secret('New password: '), terminal.read_secret('Once more: ')
-    if first ~= second then error('the two differ; nothing was changed', 0) end
-    if first == '' then error('nothing was typed; nothing was changed', 0) end
+    if first ~= second then error('the passwords do not match; nothing was changed', 0) end
+    if first == '' then error('the password is empty; nothing was changed', 0) end
     local name = user ~= '' and user or 'CURRENT_USER'
     session.options.execute(("ALTER USER %s PASSWORD '%s'"):format(name, password.verifier(first)))
     print('the password is set')
@@ -156,7 +156,7 @@ local COMMANDS = {
     ['\\i'] = function(session, name) return session:run_text(script.read_file(name), name) end,
 }
 COMMANDS['\\h'], COMMANDS['\\dt'] = COMMANDS['\\?'], COMMANDS['\\d']
--- pg_dump encloses its output in these two, so that no other command can be smuggled in through a name.
+-- pg_dump encloses its output in these two commands, so that an object name cannot inject another command.
 COMMANDS['\\restrict'] = function(session, key) session.restricted_by = key end
 COMMANDS['\\unrestrict'] = function(session, key)
     if key ~= session.restricted_by then error('\\unrestrict needs the key of \\restrict', 0) end
@@ -170,12 +170,13 @@ function Session:command(item, source)
     if self.restricted_by and name ~= '\\unrestrict' then
         return self:fail(name .. ' is not allowed between \\restrict and \\unrestrict', item, source)
     end
-    local ok, answer = pcall(command, self, argument)
-    if not ok then return self:fail(answer, item, source) end
-    return answer ~= false
+    local ok, result = pcall(command, self, argument)
+    if not ok then return self:fail(result, item, source) end
+    return result ~= false
 end
 
--- Runs a script that comes in parts, up to the first error if `force` is not set. Returns whether it came to its end.
+-- Runs a script that arrives in chunks, stopping at the first error unless `force` is set. Returns false if it stopped
+-- on an error.
 function Session:run_script(parts, source)
     for item in script.reader():all(parts) do
         local ok
@@ -194,7 +195,7 @@ function Session:run_text(text, source)
     end, source)
 end
 
---- Runs texts that hold whole statements, one after the other. Returns whether all statements succeeded.
+--- Runs strings of complete statements in order. Returns whether all statements succeeded.
 function console.run_texts(texts, options)
     local session = new_session(options)
     for _, text in ipairs(texts) do
@@ -204,8 +205,8 @@ function console.run_texts(texts, options)
     return not session.failed
 end
 
--- What is typed instead of a statement, as in other prompts.
-local WORDS = {exit = '\\q', quit = '\\q', help = '\\?'}
+-- Plain words that are accepted as commands, as in other SQL prompts.
+local COMMAND_ALIASES = {exit = '\\q', quit = '\\q', help = '\\?'}
 
 local function run_terminal(session)
     local history = fio.pathjoin(os.getenv('HOME') or '.', '.picodata_history')
@@ -214,12 +215,12 @@ local function run_terminal(session)
     print('SQL ends with ;  commands: \\?  leave: \\q')
     local reader = script.reader()
     while not session.finished do
-        local line = next_line(reader:is_within() and '      -> ' or 'picodata> ')
+        local line = next_line(reader:has_partial_statement() and '      -> ' or 'picodata> ')
         if line == nil then break end
         if line == terminal.INTERRUPTED then
             reader:clear()
         else
-            local word = not reader:is_within() and WORDS[line:match('^%s*(%a*)%s*;?%s*$')]
+            local word = not reader:has_partial_statement() and COMMAND_ALIASES[line:match('^%s*(%a*)%s*;?%s*$')]
             reader:add((word or line) .. '\n')
         end
         for item in function() return reader:next() end do
@@ -229,15 +230,15 @@ local function run_terminal(session)
     end
 end
 
---- Reads and runs statements until the input ends. Returns whether all of them succeeded; true at a terminal, where
--- failures were seen.
+--- Reads and runs statements until the input ends. Returns whether all of them succeeded; always true on a terminal,
+--- where the user has seen the errors.
 --
 -- options.execute  function(text, params, opts) -> the result of picodata.sql, or raises
 -- options.status   function() -> the result of picodata.status
--- options.cancel   function() that ends the running statement, where Ctrl-C is to do that
--- options.force    whether a script goes on after an error
+-- options.cancel   function() that cancels the running statement; optional, enables Ctrl-C handling
+-- options.force    whether a script continues after an error
 -- options.dry_run  whether statements are only explained
--- options.format   how results are printed: see output.result
+-- options.format   the output format: see output.result
 function console.run(options)
     local session = new_session(options)
     if terminal.is_terminal(0) then
@@ -246,7 +247,7 @@ function console.run(options)
         return true
     end
     if terminal.is_file(0) then
-        -- Read as a whole, so that nothing of it runs when its end can not be read.
+        -- Read the whole file first, so that nothing runs if part of it cannot be decoded.
         session:run_text(script.decode(io.stdin:read('*a')), '')
     else
         session:run_script(script.parts(terminal.read), '')

@@ -1,4 +1,5 @@
--- The patterns of `.roleignore`, which says what in a role's folder is not deployed. They are those of `.gitignore`.
+-- Matches the patterns of `.roleignore`, which excludes files in a role's folder from a deploy. The syntax is that of
+-- `.gitignore`.
 
 local ffi = require('ffi')
 
@@ -6,10 +7,10 @@ ffi.cdef [[ int fnmatch(const char *pattern, const char *name, int flags); ]]
 
 local ignore = {}
 
--- Whether the parts of a pattern from one position on match the parts of a path from another.
+-- Whether the pattern components from index `at` match the path components from index `name_at`.
 local function matches(parts, at, names, name_at)
     if parts[at] == '**' then
-        -- At the end of a pattern it stands for at least one name.
+        -- A trailing `**` matches at least one component.
         for rest = name_at + (at == #parts and 1 or 0), #names + 1 do
             if matches(parts, at + 1, names, rest) then return true end
         end
@@ -19,19 +20,19 @@ local function matches(parts, at, names, name_at)
     return ffi.C.fnmatch(parts[at], names[name_at], 0) == 0 and matches(parts, at + 1, names, name_at + 1)
 end
 
-local function rule_of(line)
+local function parse_rule(line)
     local negation, pattern, slash = line:match('^(!?)(.-)(/?)$')
     -- A pattern without a slash matches a name at any depth.
     local parts = (pattern:find('/') and pattern:gsub('^/', '') or '**/' .. pattern):split('/')
     return {parts = parts, keeps = negation ~= '', is_for_folders = slash ~= ''}
 end
 
---- Returns a function of a relative path, and of whether it is a folder: true if the last matching line excludes it.
+--- Returns a function(relative_path, is_folder) that is true if the last matching line excludes the path.
 function ignore.read(text)
     local rules = {}
     for line in text:gmatch('[^\r\n]+') do
         line = line:strip()
-        if line ~= '' and not line:startswith('#') then table.insert(rules, rule_of(line)) end
+        if line ~= '' and not line:startswith('#') then table.insert(rules, parse_rule(line)) end
     end
     return function(path, is_folder)
         local names = path:split('/')

@@ -1,9 +1,9 @@
--- JSON with all digits of its numbers: Tarantool's `json.encode` keeps 14.
+-- Encodes JSON without losing digits of numbers: Tarantool's `json.encode` keeps only 14.
 
 local json = require('json')
 local msgpack = require('msgpack')
 
---- The shortest text that reads back as this number.
+--- Returns the shortest string that parses back to the same number.
 local function number_text(number)
     for digits = 15, 16 do
         local text = ('%.' .. digits .. 'g'):format(number)
@@ -12,7 +12,7 @@ local function number_text(number)
     return ('%.17g'):format(number)
 end
 
-local function text_of(value, step)
+local function encode_value(value, step)
     step()
     if type(value) ~= 'table' then
         local is_finite = type(value) == 'number' and value - value == 0
@@ -20,12 +20,12 @@ local function text_of(value, step)
     end
     local is_map, parts = getmetatable(value).__serialize == 'map', {}
     for key, item in (is_map and pairs or ipairs)(value) do
-        table.insert(parts, (is_map and json.encode(tostring(key)) .. ':' or '') .. text_of(item, step))
+        table.insert(parts, (is_map and json.encode(tostring(key)) .. ':' or '') .. encode_value(item, step))
     end
     return (is_map and '{%s}' or '[%s]'):format(table.concat(parts, ','))
 end
 
---- The JSON of a MessagePack value. `pause`, if given, is called before and after each slice of this many values.
+--- Converts a MessagePack value to JSON. The optional `pause` is called at the start and every `slice_values` values.
 local function of_msgpack(bytes, pause, slice_values)
     local count = 0
     local function step()
@@ -33,14 +33,14 @@ local function of_msgpack(bytes, pause, slice_values)
         count = count + 1
     end
     if pause then pause() end
-    return text_of(msgpack.decode(bytes), step)
+    return encode_value(msgpack.decode(bytes), step)
 end
 
 return {
     number_text = number_text,
     of_msgpack = of_msgpack,
     encode = function(value)
-        -- MessagePack says which tables are arrays, and bounds their depth.
+        -- The round trip through MessagePack marks which tables are arrays, and limits their depth.
         return of_msgpack(msgpack.encode(value))
     end,
 }

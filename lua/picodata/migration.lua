@@ -1,7 +1,7 @@
--- Splits a migration file into its statements up and down.
+-- Splits a migration file into its up and down statements.
 --
--- The way down must never run on the way up. So the markers of other migration tools split a file too, and a comment
--- that could be a marker, but is no known one, has the file refused.
+-- Down statements must never run as part of the up migration. So the markers of other migration tools also split a
+-- file, and a file is rejected if it has a comment that looks like a down marker but is not a known one.
 
 local fiber = require('fiber')
 local script = require('picodata.script')
@@ -18,17 +18,17 @@ local function set_of(words)
     return set
 end
 
--- Markers by their letters alone. Builds before format 7 knew only the first set.
-local FIRST_MARKERS = set_of('down downmigration rollback migratedown goosedown picodown')
+-- Markers, compared by their letters only. Builds before format 7 knew only LEGACY_DOWN_MARKERS.
+local LEGACY_DOWN_MARKERS = set_of('down downmigration rollback migratedown goosedown picodown')
 local DOWN_MARKERS = set_of([[downs createabovedropbelow migratedownnotransaction
     migratedowntransactionfalse migratedowntransactiontrue]])
 local UP_MARKERS = set_of([[up ups upmigration migrateup gooseup picoup migrateupnotransaction
     migrateuptransactionfalse migrateuptransactiontrue]])
 
--- Words that suggest a way down near the beginning of a comment.
+-- Words that suggest a down section if they are near the beginning of a comment.
 local UNDO_WORDS = set_of('undo revert reverse rollback downgrade downs teardown backward backwards uninstall')
 local UNDO_WORD_POSITION_MAX = 3
--- "Down" is also an ordinary word. It suggests a way down only between words like these.
+-- "Down" is also an ordinary word. It suggests a down section only between words like these.
 local HEADING_WORDS = set_of([[migrate migration migrations goose pico section script part step steps sql statement
     statements begin start the this it above below here way go going roll tear for changes]])
 local DENIALS = {'not possible', 'impossible', 'not supported', 'not needed', 'irreversible', 'can ?not be', "can't be",
@@ -49,14 +49,14 @@ end
 
 local function is_down_marker(comment)
     local letters = letters_of(comment)
-    return FIRST_MARKERS[letters] or DOWN_MARKERS[letters] or comment:find('^%-%-%s*//%s*@UNDO%s*$')
+    return LEGACY_DOWN_MARKERS[letters] or DOWN_MARKERS[letters] or comment:find('^%-%-%s*//%s*@UNDO%s*$')
 end
 
--- Whether a line is a marker with a remark, such as "down (cents can not be restored)", and not a statement about the
--- way down, such as "rollback is not possible".
+-- Whether a line is a marker with a remark, such as "down (cents cannot be restored)", rather than a sentence about the
+-- down migration, such as "rollback is not possible".
 local function is_marker_with_remark(line)
     local first, rest = line:match('^%A*(%a+)(.*)$')
-    if not FIRST_MARKERS[first] or PROSE_WORDS[rest:match('^[ -](%a+)')] then return false end
+    if not LEGACY_DOWN_MARKERS[first] or PROSE_WORDS[rest:match('^[ -](%a+)')] then return false end
     for at, word in rest:gmatch('()(%a+)') do
         if not (HEADING_WORDS[word] or LINKING_WORDS[word]) then
             for _, denial in ipairs(DENIALS) do
@@ -68,7 +68,7 @@ local function is_marker_with_remark(line)
     return true
 end
 
--- Whether one line of a comment could introduce a way down. At the beginning of a file only a bare heading could.
+-- Whether a comment line could introduce a down section. Before the first statement only a bare heading can.
 local function suggests_down(line, comment)
     local words, is_heading, suggests = {}, true, false
     line = line:lower():gsub('roll[ -]back', 'rollback')
@@ -78,18 +78,18 @@ local function suggests_down(line, comment)
     end
     for _, phrase in ipairs(PROSE) do line = line:gsub(phrase, 'prose') end
     for word in line:gmatch('%a+') do table.insert(words, word) end
-    local function is_beside_down(word) return word == nil or HEADING_WORDS[word] or UNDO_WORDS[word] end
+    local function is_heading_word(word) return word == nil or HEADING_WORDS[word] or UNDO_WORDS[word] end
     for at, word in ipairs(words) do
-        local stands_out = is_beside_down(words[at + 1]) or line:find('down%s*[:(%[=-]') or line:find('[:+@!]down')
+        local stands_out = is_heading_word(words[at + 1]) or line:find('down%s*[:(%[=-]') or line:find('[:+@!]down')
         suggests = suggests or UNDO_WORDS[word] and at <= UNDO_WORD_POSITION_MAX
-            or word == 'down' and is_beside_down(words[at - 1]) and stands_out
-        is_heading = is_heading and (word == 'down' or is_beside_down(word))
+            or word == 'down' and is_heading_word(words[at - 1]) and stands_out
+        is_heading = is_heading and (word == 'down' or is_heading_word(word))
     end
     return suggests and (is_heading or not comment.is_first)
 end
 
--- The comments of a text, each with its `text` and its `first` and `last` position. `is_line`: a `--` comment on a line
--- of its own; `is_within` a statement; `is_first` and `is_last`: before and after all statements.
+-- Returns the comments in SQL text, each with its `text` and its `first` and `last` position. Flags: `is_line` for a
+-- `--` comment on its own line, `is_within` inside a statement, `is_first` before and `is_last` after all statements.
 local function comments_of(text)
     local comments, is_within, is_first, begins_line, code_last = {}, false, true, true, 0
     for kind, first, last in script.pieces(text, yield) do
@@ -129,14 +129,14 @@ local function texts_of(items)
     return texts
 end
 
---- The statements of a text as {text, line, column}, without those of pg_dump that have no effect here. Raises for a
--- SET that would have one.
+--- Returns the statements in SQL text as {text, line, column}, skipping pg_dump statements that have no effect here.
+--- Raises for a SET that would have an effect.
 function migration.statements(text)
     local statements = {}
     for _, item in ipairs(items_of(text)) do
         local parameter = session_parameters.read(item.text)
         if parameter and parameter.seconds then
-            error('a migration can not SET statement_timeout; the setting sql_timeout_s limits its statements', 0)
+            error('a migration cannot SET statement_timeout; the setting sql_timeout_s limits its statements', 0)
         elseif not parameter and not item.text:find('^\\restrict ') and not item.text:find('^\\unrestrict ') then
             table.insert(statements, item)
         end
@@ -144,14 +144,14 @@ function migration.statements(text)
     return statements
 end
 
--- Why a file without a marker can not run; nil if it can.
+-- Returns why a file without a down marker is ambiguous and cannot run, or nil if it can run.
 local function ambiguity(comments)
     for at, comment in ipairs(comments) do
         local precedes_statement = not comment.is_within and not comment.is_last
         for line in comment.text:gmatch('[^\r\n]+') do
             if precedes_statement and suggests_down(line, comment) then
                 local shown = #line <= QUOTED_BYTES_MAX and line or line:match('^[%w%p ]*'):sub(1, QUOTED_BYTES_MAX)
-                return ('the comment "%s" may begin the way down (hint: if it does, write `-- down` alone on a line;'
+                return ('the comment "%s" may begin the down section (hint: if so, write `-- down` alone on a line;'
                     .. ' if not, reword it)'):format(shown:strip())
             end
         end
@@ -159,17 +159,17 @@ local function ambiguity(comments)
     end
 end
 
---- Reads a file:
+--- Parses a migration file into:
 --
 -- up, down           lists of statements, as from `migration.statements`; `down` is nil without a marker
--- normalized         the statements up, without what does not count as a change of the file
--- refusal            why the file can not run, if it has not run yet
--- has_inner_comment  whether it has no marker, and a comment between two statements
+-- normalized         the up statements without comments and extra white space, used to detect a changed file
+-- refusal            why the file cannot run; applies only if it has not run yet
+-- has_inner_comment  whether the file has no marker but has a comment between two statements
 function migration.read(text)
     local comments, file, marker = comments_of(text), {has_inner_comment = false}, nil
     for _, comment in ipairs(comments) do
         if marker and comment.is_line and UP_MARKERS[letters_of(comment.text)] then
-            file.refusal = 'its way up follows its way down (hint: write the statements up first)'
+            file.refusal = 'its up section follows its down section (hint: write the up statements first)'
         end
         marker = marker or comment.is_line and is_down_marker(comment.text) and comment or nil
         if not (comment.is_within or comment.is_first or comment.is_last) then file.has_inner_comment = true end
@@ -190,12 +190,12 @@ function migration.read(text)
     return file
 end
 
---- The statements that builds before format 7 ran up, and recorded the hash of; nil for a file that they refused.
+--- Returns the up statements that builds before format 7 ran and hashed, or nil for a file that they rejected.
 function migration.earlier_up(text)
     text = '\n' .. text .. '\n'
     for at, comment in text:gmatch('\n()[ \t]*%-%-([^\n]*)') do
-        if FIRST_MARKERS[letters_of(comment)] then return texts_of(items_of(text:sub(1, at - 1))) end
-        if FIRST_MARKERS[comment:lower():match('%a+')] then return nil end
+        if LEGACY_DOWN_MARKERS[letters_of(comment)] then return texts_of(items_of(text:sub(1, at - 1))) end
+        if LEGACY_DOWN_MARKERS[comment:lower():match('%a+')] then return nil end
     end
     return texts_of(items_of(text))
 end

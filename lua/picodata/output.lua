@@ -13,15 +13,15 @@ local TERMINAL_CELL_CHARS_MAX, TERMINAL_ROWS_MAX = 60, 1000
 local COLUMN_CHARS_MAX = 200
 local ESCAPES = {['\n'] = '\\n', ['\r'] = '\\r', ['\t'] = '\\t'}
 
---- The error for a closed pipe. It needs no message: `head` closes its input on purpose.
-output.READER_HAS_LEFT = 'the output can not be written: its pipe is closed'
+--- The error for a closed pipe. The CLI does not print it, because `head` closes its input on purpose.
+output.PIPE_CLOSED = 'the output cannot be written: its pipe is closed'
 
---- Prints a line. Raises when it can not be written, so that an export to a full disk does not succeed.
+--- Prints a line. Raises on a write error, so that an export to a full disk fails.
 function output.line(text)
     local is_written, reason, code = io.stdout:write(text, '\n')
     if is_written then is_written, reason, code = io.stdout:flush() end
-    if code == errno.EPIPE then error(output.READER_HAS_LEFT, 0) end
-    if not is_written then error('the output can not be written: ' .. reason, 0) end
+    if code == errno.EPIPE then error(output.PIPE_CLOSED, 0) end
+    if not is_written then error('the output cannot be written: ' .. reason, 0) end
 end
 
 --- Prints a value as one line of JSON.
@@ -39,7 +39,7 @@ local function is_finite(number)
     return number - number == 0
 end
 
--- A REAL arrives as the double of the same value, whose digits beyond the ninth are noise.
+-- A REAL arrives widened to a double, so digits beyond the ninth are meaningless.
 local function real_text(number)
     for digits = 6, 8 do
         local text = ('%.' .. digits .. 'g'):format(number)
@@ -55,8 +55,8 @@ local function number_text(number, sql_type)
     return sql_type == 'real' and real_text(number) or json.number_text(number)
 end
 
--- A value that is not NULL, written so that SQL reads it back as the same value.
-local function text_of(value, sql_type)
+-- Formats a non-NULL value so that SQL parses it back to the same value.
+local function format_value(value, sql_type)
     if type(value) == 'table' then return json.encode(value) end
     if type(value) == 'number' then return number_text(value, sql_type) end
     if sql_type == 'varbinary' then return '\\x' .. tostring(value):hex() end
@@ -75,7 +75,7 @@ local function utf8_length(text)
     return #text - continuation
 end
 
-local function utf8_cut(text, chars_max)
+local function utf8_truncate(text, chars_max)
     if utf8_length(text) <= chars_max then return text end
     local cut, chars = 1, 0
     while chars < chars_max - 1 do
@@ -89,31 +89,31 @@ local function escape(character)
     return ESCAPES[character] or ('\\x%02X'):format(character:byte())
 end
 
-local function count_of(rows)
+local function format_row_count(rows)
     return ('%d %s'):format(rows, rows == 1 and 'row' or 'rows')
 end
 
 local function table_text(metadata, rows, is_shortened)
-    local widths, right, cells, names, rules = {}, {}, {}, {}, {}
+    local widths, is_right_aligned, cells, names, rules = {}, {}, {}, {}, {}
     for i, column in ipairs(metadata) do
-        widths[i], right[i], names[i] = utf8_length(column.name), true, column.name
+        widths[i], is_right_aligned[i], names[i] = utf8_length(column.name), true, column.name
     end
     for r = 1, is_shortened and math.min(#rows, TERMINAL_ROWS_MAX) or #rows do
         cells[r] = {}
         for i, column in ipairs(metadata) do
             local value = rows[r][i]
-            local text = value == nil and 'NULL' or text_of(value, column.type):gsub('%c', escape)
-            if is_shortened and #metadata > 1 then text = utf8_cut(text, TERMINAL_CELL_CHARS_MAX) end
+            local text = value == nil and 'NULL' or format_value(value, column.type):gsub('%c', escape)
+            if is_shortened and #metadata > 1 then text = utf8_truncate(text, TERMINAL_CELL_CHARS_MAX) end
             cells[r][i] = text
             widths[i] = math.max(widths[i], math.min(utf8_length(text), COLUMN_CHARS_MAX))
-            if value ~= nil and not is_number(value) then right[i] = false end
+            if value ~= nil and not is_number(value) then is_right_aligned[i] = false end
         end
     end
     local function line(texts)
         local padded = {}
         for i, text in ipairs(texts) do
             local space = (' '):rep(widths[i] - utf8_length(text))
-            padded[i] = right[i] and space .. text or i < #texts and text .. space or text
+            padded[i] = is_right_aligned[i] and space .. text or i < #texts and text .. space or text
         end
         local text = ' ' .. table.concat(padded, ' | ')
         return texts[#texts] == '' and text:rstrip() or text
@@ -122,7 +122,7 @@ local function table_text(metadata, rows, is_shortened)
     local out = {line(names), table.concat(rules, '+')}
     for _, row in ipairs(cells) do table.insert(out, line(row)) end
     local hidden = #rows > #cells and (', the first %d shown'):format(#cells) or ''
-    table.insert(out, ('(%s%s)'):format(count_of(#rows), hidden))
+    table.insert(out, ('(%s%s)'):format(format_row_count(#rows), hidden))
     return table.concat(out, '\n')
 end
 
@@ -141,11 +141,11 @@ end
 
 local function print_table(result)
     if result.warnings then return output.line(warnings_text(result)) end
-    if result.row_count then return output.line(count_of(result.row_count)) end
+    if result.row_count then return output.line(format_row_count(result.row_count)) end
     output.line(table_text(result.metadata or {}, result.rows or {}, terminal.is_terminal(1)))
 end
 
--- NULL is an empty field, so an empty text is quoted.
+-- NULL is an empty field, so an empty string is quoted.
 local function csv_field(text)
     return (text == '' or text:find('[",\r\n]')) and '"' .. text:gsub('"', '""') .. '"' or text
 end
@@ -158,14 +158,14 @@ local function print_csv(result)
     local lines = {table.concat(fields, ',')}
     for _, row in ipairs(result.rows) do
         for i, column in ipairs(result.metadata) do
-            fields[i] = row[i] == nil and '' or csv_field(text_of(row[i], column.type))
+            fields[i] = row[i] == nil and '' or csv_field(format_value(row[i], column.type))
         end
         table.insert(lines, table.concat(fields, ','))
     end
     output.line(table.concat(lines, '\n'))
 end
 
--- Replaces the values that JSON has no type for with their text.
+-- Replaces values that have no JSON type with strings.
 local function prepare_json(result)
     for _, inner in ipairs(result.results or {}) do prepare_json(inner) end
     for _, row in ipairs(result.rows or {}) do
@@ -174,7 +174,7 @@ local function prepare_json(result)
             local is_native = value == nil or is_long_integer(value)
                 or column.type ~= 'varbinary' and type(value) ~= 'cdata'
                 and (type(value) ~= 'number' or is_finite(value))
-            if not is_native then row[i] = text_of(value, column.type) end
+            if not is_native then row[i] = format_value(value, column.type) end
         end
     end
     return result
@@ -184,7 +184,7 @@ local PRINTERS = {table = print_table, csv = print_csv, json = function(result) 
 
 --- Prints the result of `picodata.sql` as 'table' (the default), 'csv' or 'json'.
 function output.result(result, format)
-    -- The rows that the statements of a transaction have returned; JSON has them within its one line.
+    -- Print the rows returned by each statement of a transaction. JSON already includes them in its single line.
     for _, inner in ipairs(format ~= 'json' and result.results or {}) do
         if inner.metadata then output.result(inner, format) end
     end

@@ -13,8 +13,8 @@ local commands = {}
 
 local UNHEALTHY = {unhealthy = true, unplaced = true, failed = true}
 
-local function call(given, name, ...)
-    local connection = client.connect(given.address)
+local function call(parsed, name, ...)
+    local connection = client.connect(parsed.address)
     local result = connection:call('picodata.role.' .. name, {...})
     connection:close()
     return result
@@ -22,36 +22,37 @@ end
 
 -- Configuration -------------------------------------------------------------------------------------------------------
 
--- The value of NAME=VALUE for an entry of a type; the type is nil when it is not known.
-local function value_of(name, text, kind)
+-- Parses the value of NAME=VALUE for a configuration entry of type `kind`, which is nil if unknown.
+local function parse_value(name, text, kind)
     if text == 'default' or text == 'null' then return box.NULL end
     if text == '' or kind == 'string' and not text:find('^(["\']).*%1$') then return text end
     local is_yaml, value = pcall(yaml_file.decode, text, {})
     if is_yaml and value ~= nil then return value end
     if is_yaml or kind == nil or kind == 'string' then return text end
-    arguments.refuse('the value of %s: %s', name, value)
+    arguments.usage_error('the value of %s: %s', name, value)
 end
 
--- The values of --config and of NAME=VALUE. `get_types` returns the types of the role's entries by their names.
-local function read_config(given, get_types)
-    if not given.config and next(given.assignments) == nil then return {} end
+-- Returns the values from --config and NAME=VALUE. `get_types` returns the types of the role's entries by name.
+local function read_config(parsed, get_types)
+    if not parsed.config and next(parsed.assignments) == nil then return {} end
     local types, strings, config = get_types(), {}, {}
     for name, kind in pairs(types) do
         if kind == 'string' then table.insert(strings, name) end
     end
-    if given.config then
-        config = yaml_file.read(given.config, {strings = strings, variables = true})
+    if parsed.config then
+        config = yaml_file.read(parsed.config, {strings = strings, variables = true})
         if config == nil then config = {} end
-        if type(config) ~= 'table' or #config > 0 then error(given.config .. ' has no lines NAME: VALUE', 0) end
+        if type(config) ~= 'table' or #config > 0 then error(parsed.config .. ' has no lines NAME: VALUE', 0) end
     end
-    for name, text in pairs(given.assignments) do config[name] = value_of(name, text, types[name]) end
+    for name, text in pairs(parsed.assignments) do config[name] = parse_value(name, text, types[name]) end
     return config
 end
 
--- The configuration for the role in a folder. Errors in its manifest are left to the deploy, which checks all of it.
-local function config_for_folder(given)
-    return read_config(given, function()
-        local schema, types = yaml_file.manifest(given.folder).config, {}
+-- Returns the configuration for the role in a folder. The deploy validates the manifest, so errors in it are ignored
+-- here.
+local function config_for_folder(parsed)
+    return read_config(parsed, function()
+        local schema, types = yaml_file.manifest(parsed.folder).config, {}
         for name, entry in pairs(type(schema) == 'table' and schema or {}) do
             types[name] = type(entry) == 'table' and entry.type or 'string'
         end
@@ -62,8 +63,8 @@ end
 -- Commands ------------------------------------------------------------------------------------------------------------
 
 local function show(role)
-    local coming = role.next_version and ', to ' .. role.next_version or ''
-    output.line(('%s %s: %s%s'):format(role.name, role.version or '-', role.state, coming))
+    local next_version = role.next_version and ', to ' .. role.next_version or ''
+    output.line(('%s %s: %s%s'):format(role.name, role.version or '-', role.state, next_version))
     local rows, failure = {}, role.failure
     for i, instance in ipairs(role.instances) do
         local error_text = instance.step and ('%s: %s'):format(instance.step, instance.error or '') or ''
@@ -81,73 +82,76 @@ local function show(role)
     return 0
 end
 
-function commands.new(given)
-    local path, files = given.folder, {}
+function commands.new(parsed)
+    local path, files = parsed.folder, {}
     local name = fio.basename(fio.abspath(path))
     if not name:find('^%l[%l%d_]*$') then
-        error(('"%s" is no name for a role: use small Latin letters, digits and _'):format(name), 0)
+        error(('"%s" is not a valid role name: use lower-case Latin letters, digits and _'):format(name), 0)
     elseif fio.path.exists(path) and #(fio.listdir(path) or {path}) > 0 then
-        error(path .. ' exists, and is no empty folder', 0)
+        error(path .. ' exists and is not an empty folder', 0)
     end
     for file, text in pairs(require('picodata.role_template')) do files[file] = text:gsub('NAME', name) end
     folder.write(path, files)
-    print(('made %s; next: `picodata role test %s`, `picodata role deploy %s ADDRESS`'):format(path, path, path))
+    print(('created %s; next: `picodata role test %s`, `picodata role deploy %s ADDRESS`'):format(path, path, path))
     return 0
 end
 
-function commands.test(given)
-    return require('picodata.role_test').run(given.program, given.folder, config_for_folder(given))
+function commands.test(parsed)
+    return require('picodata.role_test').run(parsed.program, parsed.folder, config_for_folder(parsed))
 end
 
-function commands.deploy(given)
-    local settle = given.watch and 0
-    if given.settle then settle = tonumber(given.settle) or arguments.refuse('--settle takes a number of seconds') end
-    local function deploy()
-        local files = folder.read(given.folder)
-        return call(given, 'deploy', files, {config = config_for_folder(given), settle = settle, draft = given.watch})
+function commands.deploy(parsed)
+    local settle = parsed.watch and 0
+    if parsed.settle then
+        settle = tonumber(parsed.settle) or arguments.usage_error('--settle takes a number of seconds')
     end
-    if not given.watch then return show(deploy()) end
-    folder.watch(given.folder, function()
+    local function deploy()
+        local files = folder.read(parsed.folder)
+        local options = {config = config_for_folder(parsed), settle = settle, draft = parsed.watch}
+        return call(parsed, 'deploy', files, options)
+    end
+    if not parsed.watch then return show(deploy()) end
+    folder.watch(parsed.folder, function()
         local is_done, role = pcall(deploy)
         if type(role) == 'table' and role.usage then error(role) end
         print(is_done and ('%s %s is deployed'):format(role.name, role.version) or 'not deployed: ' .. tostring(role))
     end)
 end
 
-function commands.configure(given)
-    local config = read_config(given, function() return call(given, 'status', given.role).config_types or {} end)
-    output.json(call(given, 'configure', given.role, config).config)
+function commands.configure(parsed)
+    local config = read_config(parsed, function() return call(parsed, 'status', parsed.role).config_types or {} end)
+    output.json(call(parsed, 'configure', parsed.role, config).config)
     return 0
 end
 
-function commands.rollback(given)
-    return show(call(given, 'rollback', given.role, {down = given.down}))
+function commands.rollback(parsed)
+    return show(call(parsed, 'rollback', parsed.role, {down = parsed.down}))
 end
 
-function commands.drop(given)
-    call(given, 'drop', given.role, {force = given.force, forget_migrations = given.forget_migrations})
-    print(given.role .. ' is dropped; its tables stay')
+function commands.drop(parsed)
+    call(parsed, 'drop', parsed.role, {force = parsed.force, forget_migrations = parsed.forget_migrations})
+    print(parsed.role .. ' is dropped; its tables stay')
     return 0
 end
 
-function commands.call(given)
-    local is_json, args = pcall(json.decode, given.json or '[]')
-    if not is_json or not (given.json or '['):find('^%s*%[') then
-        error([[the arguments are an array in JSON, such as '["Ann", 17]']], 0)
+function commands.call(parsed)
+    local is_json, args = pcall(json.decode, parsed.json or '[]')
+    if not is_json or not (parsed.json or '['):find('^%s*%[') then
+        error([[the arguments must be a JSON array, such as '["Ann", 17]']], 0)
     end
-    output.json(call(given, 'call', given.name, args, {on = given.on}))
+    output.json(call(parsed, 'call', parsed.name, args, {on = parsed.on}))
     return 0
 end
 
-function commands.status(given)
-    local result, status = call(given, 'status', given.role), 0
-    if given.json then
+function commands.status(parsed)
+    local result, status = call(parsed, 'status', parsed.role), 0
+    if parsed.json then
         output.json(result)
     elseif next(result) == nil then
         print('no role is deployed')
     end
-    for _, role in ipairs(given.role and {result} or result) do
-        if not given.json then show(role) end
+    for _, role in ipairs(parsed.role and {result} or result) do
+        if not parsed.json then show(role) end
         if UNHEALTHY[role.state] then status = 3 end
     end
     return status

@@ -1,4 +1,4 @@
--- What `picodata role new` writes. NAME stands for the name of the role.
+-- The files that `picodata role new` creates. NAME is replaced by the name of the role.
 return {
     ['role.yaml'] = [[
 name: NAME

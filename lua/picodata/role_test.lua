@@ -1,4 +1,4 @@
--- `picodata role test`: runs the files in a role's folder `test` against a cluster that is thrown away afterwards.
+-- `picodata role test`: runs the files in a role's `test` folder against a temporary cluster.
 
 local digest = require('digest')
 local fiber = require('fiber')
@@ -13,23 +13,23 @@ local yaml_file = require('picodata.yaml_file')
 
 local role_test = {}
 
-local START_S, LOOK_S = 60, 0.05
+local START_TIMEOUT_S, POLL_S = 60, 0.05
 local INSTANCES_MAX = 8
 
---- The folders of a role and of those that it needs, which lie beside it, in the order of their deploys.
-local function with_needs(path, found)
+--- Returns the folders of a role and of its dependencies, which are sibling folders, in deploy order.
+local function with_dependencies(path, found)
     if not found[path] then
         found[path] = yaml_file.manifest(path)
         for _, name in ipairs(type(found[path].needs) == 'table' and found[path].needs or {}) do
-            with_needs(fio.pathjoin(fio.dirname(path), name), found)
+            with_dependencies(fio.pathjoin(fio.dirname(path), name), found)
         end
         table.insert(found, path)
     end
     return found
 end
 
---- How many instances the roles take, two replicasets at least, and options that all their placements fit.
-local function fitting(roles)
+--- Returns the number of instances that the roles need (at least two) and options that satisfy all their placements.
+local function cluster_for(roles)
     local count, options = 2, {labels = {}, failure_domain = {}}
     for _, path in ipairs(roles) do
         local place = type(roles[path].place) == 'table' and roles[path].place or {copies = roles[path].place}
@@ -54,8 +54,8 @@ local function free_addresses(count)
     return addresses
 end
 
---- A connection, if all of this many instances own buckets.
-local function connect_when_whole(login, count)
+--- Returns a connection if `count` replicasets have a master and own buckets.
+local function connect_when_ready(login, count)
     local connection, owners = client.connect(login), 0
     for _, replicaset in ipairs(connection:call('picodata.status').replicasets) do
         owners = owners + (replicaset.master ~= nil and replicaset.buckets > 0 and 1 or 0)
@@ -75,16 +75,16 @@ local function start(program, dir, processes, count, options)
         processes[i] = assert(popen.new(command, {stdin = popen.opts.DEVNULL}))
     end
     local login = ('admin:%s@%s'):format(options.admin_password, addresses[1])
-    -- A process that does not listen yet can tell nobody.
-    for _ = 1, START_S / LOOK_S do
-        local has_answered, connection = pcall(connect_when_whole, login, count)
+    -- Poll, because a process that is not listening yet cannot report readiness.
+    for _ = 1, START_TIMEOUT_S / POLL_S do
+        local has_answered, connection = pcall(connect_when_ready, login, count)
         if has_answered and connection then return connection end
-        fiber.sleep(LOOK_S)
+        fiber.sleep(POLL_S)
     end
     error('the instances for the tests did not start', 0)
 end
 
---- `picodata` for tests: each function below it calls the cluster.
+--- Returns the `picodata` proxy for tests: calling any function under it calls the cluster.
 local function remote(connection, name)
     return setmetatable({}, {
         __index = function(_, member) return remote(connection, name .. '.' .. member) end,
@@ -95,33 +95,34 @@ end
 --- Runs each file, and each function in the table that it returns. Returns whether all passed.
 local function run_files(paths)
     local passed, failed = 0, 0
-    local function report(name, is_good, reason)
-        print(is_good and 'ok      ' .. name or ('FAILED  %s\n        %s'):format(name, reason))
-        passed, failed = passed + (is_good and 1 or 0), failed + (is_good and 0 or 1)
+    local function report(name, ok, reason)
+        print(ok and 'ok      ' .. name or ('FAILED  %s\n        %s'):format(name, reason))
+        passed, failed = passed + (ok and 1 or 0), failed + (ok and 0 or 1)
     end
     for _, path in ipairs(paths) do
         local file = 'test/' .. fio.basename(path)
-        local is_good, tests = pcall(function()
+        local ok, tests = pcall(function()
             return assert(loadstring(script.decode(assert(io.open(path, 'rb')):read('*a')), '@' .. file))()
         end)
         local names = {}
-        for name in pairs(is_good and type(tests) == 'table' and tests or {}) do table.insert(names, name) end
+        for name in pairs(ok and type(tests) == 'table' and tests or {}) do table.insert(names, name) end
         table.sort(names)
         for _, name in ipairs(names) do report(file .. ': ' .. name, pcall(tests[name])) end
-        if #names == 0 then report(file, is_good, tests) end
+        if #names == 0 then report(file, ok, tests) end
     end
     print(('%d passed, %d failed'):format(passed, failed))
     return failed == 0
 end
 
---- Returns the exit status. `program` is the command that runs instances; `config` is the role's own.
+--- Runs the role's tests and returns the exit status. `program` is the executable that runs instances; `config` applies
+--- to the tested role only.
 function role_test.run(program, path, config)
     path = fio.abspath(path)
-    local roles, paths = with_needs(path, {}), fio.glob(path:gsub('[][*?\\]', '\\%0') .. '/test/*.lua')
+    local roles, paths = with_dependencies(path, {}), fio.glob(path:gsub('[][*?\\]', '\\%0') .. '/test/*.lua')
     if #paths == 0 then error(('%s/test has no .lua files'):format(path), 0) end
     local dir, processes = fio.tempdir(), {}
     local has_run, outcome = pcall(function()
-        local picodata = remote(start(program, dir, processes, fitting(roles)), 'picodata')
+        local picodata = remote(start(program, dir, processes, cluster_for(roles)), 'picodata')
         for _, role in ipairs(roles) do
             picodata.role.deploy(folder.read(role), {config = role == path and config or nil})
         end

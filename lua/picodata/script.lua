@@ -1,5 +1,5 @@
--- SQL text as it comes from files, pipes and people: bytes become text, and text becomes statements and commands that
--- know the line they begin in.
+-- Reads SQL scripts from files, pipes and terminals: decodes the bytes, and splits the text into statements and
+-- backslash commands, each with the line on which it begins.
 
 local iconv = require('iconv')
 local utf8 = require('utf8')
@@ -8,7 +8,7 @@ local script = {}
 
 local PIECES_PER_YIELD = 5000
 
--- What files begin with that say how they are written.
+-- Each byte order mark with the encoding that it declares.
 local BYTE_ORDER_MARKS = {
     {'\239\187\191', 'UTF-8'},
     {'\255\254', 'UTF-16LE'},
@@ -19,19 +19,19 @@ local function count_lines(text)
     return select(2, text:gsub('\n', ''))
 end
 
--- How many bytes follow the last line feed. (The pattern `[^\n]*$` would start over at each byte of a long line.)
+-- Returns the number of bytes after the last line feed. (The pattern `[^\n]*$` is quadratic on a long line.)
 local function last_column(text)
     return #(text:match('^.*\n(.*)$') or text)
 end
 
--- Whether the bytes say that they are in UTF-16, which comes in pairs of bytes.
-local function is_wide(bytes)
+-- Whether the bytes begin with a UTF-16 byte order mark.
+local function is_utf16(bytes)
     local mark = bytes:sub(1, 2)
     return mark == '\255\254' or mark == '\254\255'
 end
 
---- The bytes of a whole file, or of whole lines of one, as UTF-8 with line feeds. `first_line` is that of the bytes:
--- only the first one of a file may begin with a mark. Raises in which line they are something else.
+--- Decodes a whole file, or whole lines of one, to UTF-8 with line feeds. `first_line` is the number of the first line
+--- in `bytes`; only line 1 may have a byte order mark. The error for invalid UTF-8 names the line.
 function script.decode(bytes, first_line)
     for _, mark in ipairs((first_line or 1) == 1 and BYTE_ORDER_MARKS or {}) do
         local sign, encoding = unpack(mark)
@@ -39,24 +39,24 @@ function script.decode(bytes, first_line)
             bytes = bytes:sub(#sign + 1)
             if encoding ~= 'UTF-8' then
                 local is_read, text = pcall(iconv.new('UTF-8', encoding), bytes)
-                if not is_read then error(('the text is not the %s that it says to be'):format(encoding), 0) end
+                if not is_read then error(('the text is marked as %s, but is not valid in it'):format(encoding), 0) end
                 bytes = text
             end
             break
         end
     end
-    local length, wrong_at = utf8.len(bytes)
-    wrong_at = length and bytes:find('\0', 1, true) or wrong_at
-    if wrong_at then
-        local line = (first_line or 1) + count_lines(bytes:sub(1, wrong_at))
+    local length, invalid_at = utf8.len(bytes)
+    invalid_at = length and bytes:find('\0', 1, true) or invalid_at
+    if invalid_at then
+        local line = (first_line or 1) + count_lines(bytes:sub(1, invalid_at))
         error(('line %d is not in UTF-8: it has the byte 0x%02X; save the text as UTF-8'):format(line,
-            bytes:byte(wrong_at)), 0)
+            bytes:byte(invalid_at)), 0)
     end
-    -- Line ends of old Macs; in all others a carriage return is white space.
+    -- Convert the line ends of classic Mac OS; in other files a carriage return is white space.
     return bytes:find('\n', 1, true) and bytes or (bytes:gsub('\r', '\n'))
 end
 
---- The text of a file, decoded. Raises a message that names the file.
+--- Reads and decodes a file. Errors name the file.
 function script.read_file(path)
     local file, reason = io.open(path, 'rb')
     if not file then error(reason, 0) end
@@ -68,18 +68,18 @@ function script.read_file(path)
     return text
 end
 
---- What `read` returns until it returns nil, in parts of whole lines, decoded.
+--- Returns an iterator over decoded chunks of whole lines, taken from `read` until it returns nil.
 function script.parts(read)
-    local rest, line, is_over = '', 1, false
+    local rest, line, at_eof = '', 1, false
     return function()
-        if is_over then return nil end
+        if at_eof then return nil end
         local part
         repeat
             local more = read()
-            is_over = more == nil
+            at_eof = more == nil
             rest = rest .. (more or '')
-            local last = not is_wide(rest) and rest:match('^.*()\n')
-            if is_over then last = #rest end
+            local last = not is_utf16(rest) and rest:match('^.*()\n')
+            if at_eof then last = #rest end
             if last then part, rest = rest:sub(1, last), rest:sub(last + 1) end
         until part
         local text = script.decode(part, line)
@@ -90,7 +90,7 @@ end
 
 -- Statements ----------------------------------------------------------------------------------------------------------
 
--- Where a comment ends that begins at a place; comments of this kind nest.
+-- Returns the end of the block comment that begins at `at`, or nil if it is unterminated. Block comments nest.
 local function comment_end(text, at)
     local depth = 0
     repeat
@@ -101,7 +101,7 @@ local function comment_end(text, at)
     return depth == 0 and at - 1 or nil
 end
 
--- Where a string ends in which a backslash takes the next character along.
+-- Returns the end of an E'...' string, in which a backslash escapes the next character.
 local function escaped_end(text, at)
     repeat
         at = text:find("['\\]", at + 1)
@@ -111,8 +111,8 @@ local function escaped_end(text, at)
     return at
 end
 
--- Where the string, name or comment ends that may begin at a place: the place itself where none does, nil where the end
--- is missing.
+-- Returns the end of the string, quoted name or comment that begins at `at`; `at` itself if none begins there; nil if
+-- it is unterminated.
 local function token_end(text, at)
     local c, two = text:sub(at, at), text:sub(at, at + 1)
     if c == "'" and text:sub(math.max(at - 2, 1), at - 1):find('%f[%w_][eE]$') then
@@ -132,8 +132,8 @@ local function token_end(text, at)
     return at
 end
 
--- Where something stands that is neither white space nor a comment, or just past the text.
-local function blank_end(text, at)
+-- Returns the first position from `at` that is neither white space nor a comment, or #text + 1.
+local function skip_blank(text, at)
     repeat
         local before = at
         at = text:match('^%s*()', at)
@@ -145,7 +145,7 @@ end
 
 --- An iterator over the pieces of a text: 'comment', 'quoted' (a string or a name) or 'code', with the first and the
 -- last position of the piece. A semicolon is a piece of its own, and a comment does not include the end of its line.
--- `yield`, if given, is called now and then.
+-- The optional `yield` is called periodically.
 function script.pieces(text, yield)
     local at, count = 1, 0
     return function()
@@ -166,7 +166,7 @@ function script.pieces(text, yield)
     end
 end
 
---- The text without comments, and with single spaces between its words. Within quotes only CRLF changes, to LF.
+--- Returns the text without comments and with single spaces between words. Inside quotes only CRLF changes, to LF.
 function script.normalize(text, yield)
     local parts, is_after_space = {}, true
     for kind, first, last in script.pieces(text, yield) do
@@ -183,21 +183,21 @@ end
 
 local ENDS_TRANSACTION = {COMMIT = true, END = true, ROLLBACK = true}
 
--- Whether a transaction is under way behind a statement that stands at a place.
+-- Whether a transaction is open after the statement that begins at `at`.
 local function is_within_transaction(was_within, text, at)
-    local first, second = text:match('^(%a*)%s*(%a*)', blank_end(text, at))
+    local first, second = text:match('^(%a*)%s*(%a*)', skip_blank(text, at))
     first, second = first:upper(), second:upper()
     if ENDS_TRANSACTION[first] then return false end
     return was_within or first == 'BEGIN' or first == 'START' and second == 'TRANSACTION'
 end
 
---- Whether an item of a reader is a transaction.
+--- Whether a statement returned by a reader is a transaction block.
 function script.is_transaction(text)
     return is_within_transaction(false, text, 1)
 end
 
--- Takes text in parts and gives what is complete in it. `begins` is where the text stands that was not given yet,
--- `from` the last statement in it when it is a transaction, `at` how far it was looked at.
+-- An incremental splitter: takes text in chunks and returns complete statements. `begins` is the start of the text not
+-- returned yet, `from` the start of the current statement within a transaction, and `at` the position scanned so far.
 local Reader = {}
 Reader.__index = Reader
 
@@ -206,17 +206,17 @@ function script.reader()
     return setmetatable(reader, Reader)
 end
 
---- Adds whole lines; the last one may lack its end.
+--- Appends whole lines; the last one may lack its line feed.
 function Reader:add(text)
-    local given = self.begins - 1
+    local consumed = self.begins - 1
     self.text = self.text:sub(self.begins) .. text
-    self.begins, self.from, self.at = 1, self.from - given, self.at - given
+    self.begins, self.from, self.at = 1, self.from - consumed, self.at - consumed
 end
 
--- Goes on behind a place. Returns the text up to there, without white space and comments before it, and where it
--- begins.
+-- Consumes the text up to position `last`. Returns it without leading white space and comments, with the line and
+-- column at which it begins.
 function Reader:take(last)
-    local begins = blank_end(self.text, self.begins)
+    local begins = skip_blank(self.text, self.begins)
     local before, taken = self.text:sub(self.begins, begins - 1), self.text:sub(begins, last)
     local line = self.line + count_lines(before)
     local column = (line == self.line and self.column or 0) + last_column(before)
@@ -226,20 +226,20 @@ function Reader:take(last)
     return taken, line, column
 end
 
---- Forgets what is not complete.
+--- Discards the incomplete input.
 function Reader:clear()
     self:take(#self.text)
 end
 
---- Whether something has begun that is not complete.
-function Reader:is_within()
-    return blank_end(self.text, self.begins) <= #self.text
+--- Whether the reader holds an incomplete statement.
+function Reader:has_partial_statement()
+    return skip_blank(self.text, self.begins) <= #self.text
 end
 
---- The next complete statement, `{text=, line=, column=}` with a column from 0, or command, `{command=, line=}`; nil
--- until more is added. A transaction, from BEGIN to COMMIT, is one statement.
+--- Returns the next complete statement as `{text=, line=, column=}` (columns start at 0) or command as `{command=,
+--- line=}`; nil if more input is needed. A transaction from BEGIN to COMMIT is one statement.
 function Reader:next()
-    local begins = blank_end(self.text, self.begins)
+    local begins = skip_blank(self.text, self.begins)
     if self.text:sub(begins, begins) == '\\' then
         local taken, line = self:take((self.text:find('\n', begins, true) or #self.text))
         return {command = taken:match('^[^\n]*'), line = line}
@@ -266,18 +266,18 @@ function Reader:next()
     return nil
 end
 
---- An iterator over all statements and commands of a text whose parts a function returns, and nil at the end.
+--- Returns an iterator over all statements and commands in the chunks that `parts` returns until it returns nil.
 function Reader:all(parts)
-    local is_over = false
+    local at_eof = false
     return function()
         local item = self:next()
-        while not item and not is_over do
+        while not item and not at_eof do
             local part = parts()
             if part then
                 self:add(part)
                 item = self:next()
             else
-                is_over = true
+                at_eof = true
                 item = self:last()
             end
         end
@@ -285,7 +285,7 @@ function Reader:all(parts)
     end
 end
 
---- What is left when nothing comes any more: a last statement without its semicolon, complete or not.
+--- Returns the remaining input after the last chunk: a final statement without a semicolon, complete or not.
 function Reader:last()
     self:add('\n;')
     local item = self:next()

@@ -1,13 +1,13 @@
--- The SET statements of scripts that were written for PostgreSQL, such as the output of pg_dump.
+-- Handles the SET statements in scripts written for PostgreSQL, such as the output of pg_dump.
 --
--- The server has no session parameters. So a SET is accepted only if picodata behaves that way in any case, or if no
--- result depends on it. `statement_timeout` is left to the caller. Every other SET is refused.
+-- The server has no session parameters. So a SET is accepted only if picodata always behaves that way, or if no result
+-- depends on it. The caller applies `statement_timeout`. Every other SET is rejected.
 
 local script = require('picodata.script')
 
 local session_parameters = {}
 
---- No SET of a known parameter is longer, and a long statement is not worth normalizing.
+--- A longer statement cannot be a SET of a known parameter, so it is not normalized.
 local STATEMENT_BYTES_MAX = 1000
 local ANY = {}
 local OFF, ON = {'off', 'false', 'no', '0'}, {'on', 'true', 'yes', '1'}
@@ -16,7 +16,7 @@ local OFF, ON = {'off', 'false', 'no', '0'}, {'on', 'true', 'yes', '1'}
 local ACCEPTED = {
     client_encoding = {'utf8', 'utf-8', 'unicode'},
     standard_conforming_strings = ON,
-    -- pg_dump empties the path and qualifies every name, which resolves alike here.
+    -- pg_dump empties the path and qualifies every name; those names resolve the same way here.
     search_path = {'public', '', 'public,pg_catalog', 'pg_catalog,public', '$user,public'},
     timezone = {'utc', 'etc/utc', 'gmt'},
     datestyle = {'iso', 'iso,mdy'},
@@ -33,7 +33,7 @@ local ACCEPTED = {
     application_name = ANY,
     xmloption = ANY,
     row_security = ANY,
-    -- Bodies are always checked, which can only refuse one.
+    -- Bodies are always checked; the only possible difference is that an invalid body is rejected.
     check_function_bodies = ANY,
 }
 
@@ -43,7 +43,7 @@ local function refuse(message, ...)
     error(message:format(...), 0)
 end
 
--- The name and the value that a statement sets, in lower case and without quotes.
+-- Returns the name and the value that a statement sets, in lower case and without quotes.
 local function assignment(text)
     local name, value = text:gsub('pg_catalog%.', ''):match("^select set_config ?%( ?'([%w_.]+)' ?,(.*), ?false ?%)$")
     local rest = text:match('^set session (.*)$') or text:match('^set (.*)$')
@@ -60,8 +60,8 @@ local function timeout(value)
     return {name = 'statement_timeout', seconds = tonumber(number) > 0 and number * SECONDS_IN[unit] or nil}
 end
 
---- `{name=}` for a SET that is accepted, with `seconds` for a `statement_timeout` other than 0; nil for any other
--- statement. Raises for a SET that picodata can not obey.
+--- Returns `{name=}` for an accepted SET, with `seconds` for a nonzero `statement_timeout`, and nil for any other
+--- statement. Raises for an unsupported SET.
 function session_parameters.read(statement)
     if #statement > STATEMENT_BYTES_MAX or not statement:find('^[Ss][Ee]') then return nil end
     local name, value = assignment(script.normalize(statement):lower())

@@ -1,4 +1,4 @@
--- The status of the cluster as `picodata status` and the prompt's `\s` print it, and whether it is healthy.
+-- Prints the cluster status for `picodata status` and the prompt's `\s`, and decides whether the cluster is healthy.
 
 local output = require('picodata.output')
 
@@ -6,7 +6,7 @@ local report = {}
 
 local MIB, GIB = 2 ^ 20, 2 ^ 30
 
-local function share(part, whole)
+local function usage_text(part, whole)
     part, whole = tonumber(part), tonumber(whole)
     if not part or not whole or whole == 0 then return '-' end
     if whole >= 2 * GIB then return ('%.1f of %.1f GiB'):format(part / GIB, whole / GIB) end
@@ -19,10 +19,10 @@ local function duration(seconds)
     return seconds < 7200 and ('%.0f min'):format(seconds / 60) or ('%.0f h'):format(seconds / 3600)
 end
 
--- A line for each replicaset whose buckets are not served.
+-- Returns a line for each replicaset whose buckets are not served.
 local function unserved(status)
     if status.unserved ~= nil and #status.unserved > 0 then return status.unserved end
-    -- Older builds do not say it, and no build does before the first buckets are distributed.
+    -- Older builds do not report `unserved`, and no build does before the buckets are first distributed.
     local states, lines, buckets = {}, {}, 0
     for _, instance in ipairs(status.instances) do states[instance.name] = instance.state end
     for _, r in ipairs(status.replicasets) do
@@ -36,14 +36,14 @@ local function unserved(status)
     return lines
 end
 
-local function place(failure_domain)
+local function format_domain(failure_domain)
     local parts = {}
     for name, value in pairs(failure_domain or {}) do table.insert(parts, name .. '=' .. value) end
     table.sort(parts)
     return table.concat(parts, ' ')
 end
 
--- Without a leader no state changes, so one that says Online may be long past.
+-- Without a leader states are not updated, so Online may be stale.
 local function state_of(instance, status)
     local state = instance.state
     for _, name in ipairs(status.silent or {}) do
@@ -61,13 +61,13 @@ end
 local function print_instances(status)
     local names = {'instance', 'state', 'role', 'voter', 'replicaset', 'tier', 'address', 'build'}
     local rows, has_domains = {}, false
-    for _, i in ipairs(status.instances) do has_domains = has_domains or place(i.failure_domain) ~= '' end
+    for _, i in ipairs(status.instances) do has_domains = has_domains or format_domain(i.failure_domain) ~= '' end
     if has_domains then table.insert(names, 'failure domain') end
     for _, i in ipairs(status.instances) do
         local build = i.build ~= nil and ('%s, format %d'):format(i.build, i.build_format) or '-'
         local replicaset = i.state ~= 'Expelled' and i.replicaset or '-'
         table.insert(rows, {i.name, state_of(i, status), role_of(i), i.voter and 'yes' or 'no', replicaset, i.tier,
-            i.address, build, has_domains and place(i.failure_domain) or nil})
+            i.address, build, has_domains and format_domain(i.failure_domain) or nil})
     end
     output.rows(rows, names)
 end
@@ -76,7 +76,7 @@ local function print_replicasets(status)
     local is_full, rows = {}, {}
     for _, i in ipairs(status.instances) do is_full[i.name] = i.memory_full end
     for _, r in ipairs(status.replicasets) do
-        local memory = share(r.memory_used, r.memory) .. (r.master ~= nil and is_full[r.master] and ', full' or '')
+        local memory = usage_text(r.memory_used, r.memory) .. (r.master ~= nil and is_full[r.master] and ', full' or '')
         table.insert(rows, {r.name, r.master, table.concat(r.in_sync or {}, ' '), memory, r.weight, r.buckets})
     end
     output.rows(rows, {'replicaset', 'master', 'in_sync', 'memory', 'weight', 'buckets'})
@@ -96,7 +96,7 @@ function report.print(status)
         status.leader ~= nil and status.leader or '-',
         status.catalog_version))
     if status.leader == nil then
-        output.line('There is no leader: no majority of the voters answers. What stands here is what was known last.')
+        output.line('There is no leader: no majority of the voters answers. The last known state is shown.')
     end
     if status.silent and #status.silent > 0 then
         output.line('No answer now from ' .. table.concat(status.silent, ', '))
@@ -118,7 +118,7 @@ function report.print(status)
     print_replicasets(status)
     local rows = {}
     for _, w in ipairs(status.work or {}) do
-        table.insert(rows, {w.name, share(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
+        table.insert(rows, {w.name, usage_text(w.bytes_done, w.bytes_total), duration(w.ends_in_s), w.why})
     end
     if #rows > 0 then output.rows(rows, {'work', 'done', 'ends in', 'why'}) end
     rows = {}

@@ -1,4 +1,4 @@
--- The terminal of the SQL prompt: lines with editing and history, and Ctrl-C. Other fibers run while it waits.
+-- Terminal input for the SQL prompt: line editing, history and Ctrl-C. Other fibers run while it waits for input.
 
 local bit = require('bit')
 local ffi = require('ffi')
@@ -34,12 +34,12 @@ local SIGINT, SIG_BLOCK = 2, 0
 local SIGNAL_BYTES = 128
 local STDIN = 0
 local ECHO = 8
---- Bytes read from standard input at once, at most: a pipe gives less.
-local PART_BYTES = 4 * 1024 * 1024
+--- The maximum number of bytes in one read from standard input; a pipe returns fewer.
+local CHUNK_BYTES = 4 * 1024 * 1024
 
 local terminal = {}
 
---- What `lines` returns when Ctrl-C was pressed.
+--- The value that `lines` returns instead of a line when Ctrl-C was pressed.
 terminal.INTERRUPTED = {}
 
 --- Whether a file descriptor is a terminal.
@@ -47,40 +47,40 @@ function terminal.is_terminal(fd)
     return ffi.C.isatty(fd) == 1
 end
 
---- Whether a file descriptor is a file on a disk, which has an end.
+--- Whether a file descriptor is a regular file.
 function terminal.is_file(fd)
     local stat = fio.stat(('/proc/self/fd/%d'):format(fd))
     return stat ~= nil and stat:is_reg()
 end
 
---- Calls a function at each Ctrl-C, in a fiber of its own; Tarantool would end the process. For a process that is only
--- a client: other threads of an instance would take the signal.
+--- Calls a function in a separate fiber on each Ctrl-C, instead of letting Tarantool exit. Use it only in a client
+--- process: in an instance another thread would receive the signal.
 function terminal.on_interrupt(callback)
     local signals = ffi.new('picodata_signals')
     ffi.C.sigemptyset(signals)
     ffi.C.sigaddset(signals, SIGINT)
     ffi.C.sigprocmask(SIG_BLOCK, signals, nil)
     local fd = ffi.C.signalfd(-1, signals, 0)
-    if fd < 0 then error('Ctrl-C can not be read: signalfd failed', 0) end
-    local room = ffi.new('char[?]', SIGNAL_BYTES)
+    if fd < 0 then error('Ctrl-C cannot be read: signalfd failed', 0) end
+    local buffer = ffi.new('char[?]', SIGNAL_BYTES)
     fiber.create(function()
         while true do
-            if socket.iowait(fd, 'R') ~= '' and ffi.C.read(fd, room, SIGNAL_BYTES) == SIGNAL_BYTES then callback() end
+            if socket.iowait(fd, 'R') ~= '' and ffi.C.read(fd, buffer, SIGNAL_BYTES) == SIGNAL_BYTES then callback() end
         end
     end)
 end
 
---- The next bytes of standard input where that is a pipe; nil at its end.
+--- Returns the next bytes from a pipe or terminal on standard input, or nil at its end.
 function terminal.read()
-    local room = ffi.new('char[?]', PART_BYTES)
-    -- Until then other fibers run, the one for Ctrl-C too.
+    local buffer = ffi.new('char[?]', CHUNK_BYTES)
+    -- Wait without blocking other fibers, including the Ctrl-C handler.
     socket.iowait(STDIN, 'R')
-    local count = tonumber(ffi.C.read(STDIN, room, PART_BYTES))
-    if count < 0 then error('standard input can not be read', 0) end
-    return count > 0 and ffi.string(room, count) or nil
+    local count = tonumber(ffi.C.read(STDIN, buffer, CHUNK_BYTES))
+    if count < 0 then error('standard input cannot be read', 0) end
+    return count > 0 and ffi.string(buffer, count) or nil
 end
 
---- A line that is typed and not shown.
+--- Reads a line with echo turned off.
 function terminal.read_secret(prompt)
     local before, hidden = ffi.new('picodata_terminal'), ffi.new('picodata_terminal')
     ffi.C.tcgetattr(STDIN, before)
@@ -95,14 +95,14 @@ function terminal.read_secret(prompt)
     return line and line:gsub('[\r\n]+$', '') or ''
 end
 
--- Readline calls back into Lua, which compiled code can not take.
+-- Readline calls back into Lua, which is not allowed from JIT-compiled code.
 local function read_character()
     ffi.C.rl_callback_read_char()
 end
 jit.off(read_character)
 
---- A function that shows a prompt and returns a line, nil at the end of the input, or INTERRUPTED; and one that
--- interrupts it.
+--- Returns two functions. The first shows a prompt and returns a line, nil at the end of the input, or INTERRUPTED. The
+--- second interrupts the first.
 function terminal.lines(history)
     ffi.C.read_history(history)
     local line, is_read, is_interrupted, reading
@@ -114,7 +114,7 @@ function terminal.lines(history)
             ffi.C.free(text)
         end
     end)
-    -- What was typed of a statement that goes on.
+    -- The lines typed so far of the current statement.
     local typed = ''
     local function is_secret(text)
         text = text:lower()

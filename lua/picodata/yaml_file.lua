@@ -1,29 +1,29 @@
--- The YAML that the command line reads: the options of an instance, and the manifest and configuration of a role.
+-- Reads the YAML files of the CLI: the options of an instance, and the manifest and configuration of a role.
 
 local msgpack = require('msgpack')
 local script = require('picodata.script')
 
 local yaml_file = {}
 
---- The value of a YAML text. Raises what is wrong with it.
+--- Parses a YAML string. Raises if it is invalid.
 --
--- how.strings    true if all scalars are strings, or a list of the top-level keys whose values are
--- how.variables  whether ${NAME} is replaced by the environment variable
-function yaml_file.decode(text, how)
-    -- The parser is in the module, which most commands do not need to load.
+-- options.strings    true to read all scalars as strings, or a list of the top-level keys to read as strings
+-- options.variables  whether ${NAME} is replaced by the environment variable
+function yaml_file.decode(text, options)
+    -- Loaded lazily: the parser is in the Rust module, which most commands do not need.
     local read_yaml = require('picodata.core').read_yaml
-    local keys = how.strings ~= true and setmetatable(how.strings or {}, {__serialize = 'seq'}) or msgpack.NULL
-    return (msgpack.decode(read_yaml(text, msgpack.encode({keys, how.variables == true}))))
+    local keys = options.strings ~= true and setmetatable(options.strings or {}, {__serialize = 'seq'}) or msgpack.NULL
+    return (msgpack.decode(read_yaml(text, msgpack.encode({keys, options.variables == true}))))
 end
 
---- The same for a file, whose name is in the errors.
-function yaml_file.read(path, how)
-    local is_read, value = pcall(yaml_file.decode, script.read_file(path), how)
+--- Reads and parses a YAML file. Errors name the file.
+function yaml_file.read(path, options)
+    local is_read, value = pcall(yaml_file.decode, script.read_file(path), options)
     if not is_read then error(('%s: %s'):format(path, value), 0) end
     return value
 end
 
---- The options of `picodata.start` in a file. `start` knows their types, and reads numbers from strings.
+--- Reads the options of `picodata.start` from a file, as strings: `start` knows their types and converts them.
 function yaml_file.options(path)
     local options = yaml_file.read(path, {strings = true, variables = true})
     if type(options) ~= 'table' or #options > 0 then
@@ -32,7 +32,7 @@ function yaml_file.options(path)
     return options
 end
 
---- The manifest in the folder of a role, with all scalars as strings; empty if it is no map.
+--- Reads the manifest in a role's folder, with all scalars as strings. Returns an empty table if it is not a map.
 function yaml_file.manifest(folder)
     local manifest = yaml_file.read(folder .. '/role.yaml', {strings = true})
     return type(manifest) == 'table' and manifest or {}

@@ -148,7 +148,7 @@ def test_output_that_can_not_be_written_fails(shop):
     with open("/dev/full", "w") as full:
         words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
         done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
-    assert done.returncode == 1 and "can not be written" in done.stderr
+    assert done.returncode == 1 and "cannot be written" in done.stderr
 
 
 def test_a_reader_that_leaves_causes_no_message(shop):
@@ -592,7 +592,7 @@ def test_status_tells_what_it_can_not_know(workshop):
     cluster[2].kill()
     wait_until(lambda: cluster[0].status()["leader"] is None, "the end of the leader's office")
     status, out, _ = run("status", address(cluster[0]))
-    assert status == 3 and "known last" in out and "No answer now from i2, i3" in out, out
+    assert status == 3 and "last known state" in out and "No answer now from i2, i3" in out, out
     assert out.count("Online") == 1, out
 
 
@@ -628,6 +628,6 @@ def test_expel_says_how_many_copies_are_left(workshop):
     cluster = workshop.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     out = run("expel", "i2", address(cluster[0]))[1]
-    assert "a single copy of default_1, on i1" in out and "go to others" not in out, out
+    assert "a single copy of default_1, on i1" in out and "move to other replicasets" not in out, out
     wait_until(lambda: cluster[0].status()["instances"][1]["state"] == "Expelled", "i2 to leave")
-    assert run("expel", "i2", address(cluster[0]))[:2] == (0, "i2 has left already\n")
+    assert run("expel", "i2", address(cluster[0]))[:2] == (0, "i2 is already expelled\n")

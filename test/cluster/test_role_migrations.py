@@ -180,7 +180,7 @@ def test_an_empty_migration_counts_only_once_it_has_statements(db):
 @pytest.mark.parametrize(
     "text, words",
     [
-        ("CREATE TABLE a (id INT PRIMARY KEY);\n-- undo\nDROP TABLE a", '"-- undo" may begin the way down'),
+        ("CREATE TABLE a (id INT PRIMARY KEY);\n-- undo\nDROP TABLE a", '"-- undo" may begin the down section'),
         ("CREATE TABLE a (id INT PRIMARY KEY); INSERT INTO a VALUES (1);\n-- zurück\nDROP TABLE a", "drops it again"),
         ("-- down\nCREATE TABLE a (id INT PRIMARY KEY)", "all its statements"),
         ("SET search_path = shop; CREATE TABLE a (id INT PRIMARY KEY)", "search_path"),

@@ -129,7 +129,8 @@ return {
     },
     {
         name = 'role status', summary = 'show versions and health; exits with 3 while a role is unhealthy',
-        arguments = {{'ROLE', field = 'role', is_never_numeric = true}}, flags = {JSON}, connects = true, run = role.status,
+        arguments = {{'ROLE', field = 'role', is_never_numeric = true}}, flags = {JSON},
+        connects = true, run = role.status,
     },
     {
         name = 'role configure', summary = "change a role's configuration; `default` resets an entry",

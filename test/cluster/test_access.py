@@ -1,4 +1,4 @@
-"""What a stranger can do over the network: nothing, and break nothing."""
+"""Network access: an unauthenticated client can do nothing, and malformed requests do not harm an instance."""
 
 import os
 import random
@@ -42,8 +42,8 @@ def test_guest_can_do_nothing(cluster):
 
 @pytest.mark.skipif(TARANTOOL >= (2, 11), reason="picodata answers there")
 @pytest.mark.parametrize("who", [{}, {"user": "admin", "password": PASSWORD}], ids=["guest", "admin"])
-def test_nobody_runs_the_sql_of_tarantool(cluster, who):
-    """It would see a part of the rows, and any text of it can stop the instance."""
+def test_tarantools_own_sql_is_disabled_for_all_users(cluster, who):
+    """It would see only one replicaset's rows, and some of its statements can crash the instance."""
     connection = tarantool.Connection("127.0.0.1", cluster[0].port, fetch_schema=False, reconnect_max_attempts=0, **who)
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         connection.execute("SELECT 1")
@@ -51,7 +51,7 @@ def test_nobody_runs_the_sql_of_tarantool(cluster, who):
 
 
 @pytest.mark.skipif(TARANTOOL < (2, 11), reason="Tarantool lets nobody else answer")
-def test_execute_of_connectors_runs_the_sql_of_picodata(cluster):
+def test_connector_execute_runs_picodata_sql(cluster):
     cluster[0].sql("CREATE TABLE executed (id INT PRIMARY KEY, d DOUBLE, t TEXT)")
     admin = cluster[1].connect()
     assert admin.execute("INSERT INTO executed VALUES (?, ?, ?), (2, 0.5, 'b')", [1, 3.0, "a"]).affected_row_count == 2
@@ -62,18 +62,16 @@ def test_execute_of_connectors_runs_the_sql_of_picodata(cluster):
     assert raised.value.args[0] == 20102
     cluster[0].eval("box.schema.user.create('bob', {password = 'pw'})")
     for who in [{}, {"user": "bob", "password": "pw"}]:
-        stranger = tarantool.Connection(
-            "127.0.0.1", cluster[0].port, fetch_schema=False, reconnect_max_attempts=0, **who
-        )
+        client = tarantool.Connection("127.0.0.1", cluster[0].port, fetch_schema=False, reconnect_max_attempts=0, **who)
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            stranger.execute("SELECT 1")
+            client.execute("SELECT 1")
         assert "denied" in raised.value.args[1]
     cluster[0].eval("box.schema.user.grant('bob', 'execute', 'function', 'picodata.sql')")
-    assert list(stranger.execute("SELECT t FROM executed ORDER BY id")) == [["a"], ["b"]]
-    assert stranger.execute("DELETE FROM executed WHERE id = ?", [2]).affected_row_count == 1
+    assert list(client.execute("SELECT t FROM executed ORDER BY id")) == [["a"], ["b"]]
+    assert client.execute("DELETE FROM executed WHERE id = ?", [2]).affected_row_count == 1
 
 
-LOGS_IN = """
+TRY_LOGIN = """
     local address, user, password = ...
     local connection = require('net.box').connect(address, {user = user, password = password})
     local is_connected = connection:is_connected()
@@ -83,13 +81,13 @@ LOGS_IN = """
 """
 
 
-def test_a_user_of_tarantool_connects_and_runs_no_code(workshop):
-    """Neither in a new cluster nor in one of an earlier build, where the role `public` had its rights still."""
+def test_a_local_tarantool_user_can_connect_but_not_run_lua(workshop):
+    """Also in a cluster created by an earlier build, where the role `public` still had its default privileges."""
     instance = workshop.cluster(1).start()[0]
     instance.eval("box.schema.user.create('ann', {password = 'pw'})")
 
     def is_refused():
-        is_connected, calls, error = instance.eval(LOGS_IN, instance.address, "ann", "pw")
+        is_connected, calls, error = instance.eval(TRY_LOGIN, instance.address, "ann", "pw")
         assert is_connected
         return not calls and "denied" in error
 
@@ -101,14 +99,14 @@ def test_a_user_of_tarantool_connects_and_runs_no_code(workshop):
     wait_until(is_refused, "the role to be closed again")
 
 
-def test_an_instance_reports_to_nobody(cluster):
+def test_tarantool_telemetry_is_disabled(cluster):
     for instance in cluster:
         code = "return box.internal.feedback_daemon == nil or box.cfg.feedback_enabled == false"
         assert instance.eval(code) == [True]
 
 
-def test_every_function_answers_over_the_network(cluster):
-    """All that the Lua module has: a function that is missing there is refused by Tarantool, not by us."""
+def test_every_lua_function_is_callable_over_iproto(cluster):
+    """A function that is not exported would fail with one of Tarantool's error codes, which are below 20000."""
     code = """
         local names = {}
         for line in require('picodata').help():gmatch('[^\\n]+') do
@@ -132,7 +130,7 @@ def test_a_wrong_password_is_refused(cluster):
         cluster[0].connect(password=PASSWORD + "x")
 
 
-class Raw:
+class RawConnection:
     """An authenticated connection that sends any bytes as the body of a call."""
 
     def __init__(self, instance):
@@ -181,13 +179,13 @@ BODIES = {
 
 
 @pytest.mark.parametrize("what", BODIES)
-def test_strange_arguments_are_refused_by_every_function(cluster, what):
-    raw = Raw(cluster[1])
+def test_malformed_arguments_are_refused_by_every_function(cluster, what):
+    raw = RawConnection(cluster[1])
     for function in FUNCTIONS:
         if function in ("status", "queries", "settings", "options"):
-            continue  # They take none, and none of these is an error to them.
+            continue  # These take no arguments and ignore any that are passed.
         code = raw.call(f"picodata.{function}", BODIES[what])
-        # Later versions of Tarantool refuse some of it themselves.
+        # Later Tarantool versions reject some of these bodies themselves.
         assert code is not None and (20000 < code < 21000 or code == 20 and TARANTOOL >= (2, 11)), (function, code)
     for function in PEER_FUNCTIONS:
         raw.call(f"picodata.peer.{function}", BODIES[what])
@@ -206,17 +204,17 @@ INVALID = {
 
 @pytest.mark.parametrize("what", INVALID)
 def test_invalid_messagepack_is_refused_by_every_function(cluster, what):
-    raw = Raw(cluster[0])
+    raw = RawConnection(cluster[0])
     for function in FUNCTIONS:
         assert raw.call(f"picodata.{function}", INVALID[what]) == INVALID_MSGPACK, function
     for function in PEER_FUNCTIONS:
         assert raw.call(f"picodata.peer.{function}", INVALID[what]) == INVALID_MSGPACK, function
-    # The connection goes on, too.
+    # The connection is still usable.
     assert raw.call("picodata.sql", msgpack.packb(["SELECT 1"])) is None
     raw.close()
 
 
-def test_random_arguments_break_nothing(cluster):
+def test_random_arguments_do_not_crash_an_instance(cluster):
     seed = int(os.environ.get("PICODATA_TEST_SEED", random.randrange(1 << 32)))
     print(f"PICODATA_TEST_SEED={seed}")
     rng = random.Random(seed)
@@ -242,7 +240,7 @@ def test_random_arguments_break_nothing(cluster):
             }
         return [value(depth + 1) for _ in range(rng.randrange(5))]
 
-    raw = Raw(cluster[2])
+    raw = RawConnection(cluster[2])
     for _ in range(1500):
         function = rng.choice([f for f in FUNCTIONS if f not in ("expel", "set_weight", "set_setting", "status")])
         raw.call(f"picodata.{function}", msgpack.packb([value() for _ in range(rng.randrange(5))]))
@@ -252,12 +250,12 @@ def test_random_arguments_break_nothing(cluster):
         assert instance.sql("SELECT 1") == [[1]]
 
 
-def test_garbage_on_the_port_breaks_nothing(cluster):
+def test_garbage_bytes_on_the_port_do_not_crash_an_instance(cluster):
     for noise in [b"\x00" * 1000, b"GET / HTTP/1.1\r\n\r\n", b"\xce\xff\xff\xff\xff" + b"x" * 100, b"\xc1" * 64]:
-        with socket.create_connection(("127.0.0.1", cluster[3].port), 5) as stranger:
-            stranger.recv(128)
-            stranger.sendall(noise)
-            stranger.shutdown(socket.SHUT_WR)
-            while stranger.recv(1024):
+        with socket.create_connection(("127.0.0.1", cluster[3].port), 5) as client:
+            client.recv(128)
+            client.sendall(noise)
+            client.shutdown(socket.SHUT_WR)
+            while client.recv(1024):
                 pass
     assert cluster[3].sql("SELECT 1") == [[1]]

@@ -1,4 +1,4 @@
-"""The audit file: who did what, on every instance, and no password in it."""
+"""The audit log records who did what on every instance, and never contains a password."""
 
 import json
 import os
@@ -20,7 +20,7 @@ def lines(instance):
 
 
 def wait_for(instance, event, **about):
-    """The line with these fields, in which each value is part of what was written."""
+    """Waits for an audit line of this event in which each given field contains the given value, and returns it."""
 
     def found():
         known = (line for line in lines(instance) if line["event"] == event)
@@ -30,21 +30,21 @@ def wait_for(instance, event, **about):
 
 
 @pytest.fixture(scope="module")
-def watched(shared_workshop):
+def audited(shared_workshop):
     return shared_workshop.cluster(2, replication_factor=2, audit="audit.log").start().wait_balanced()
 
 
-def test_who_did_what_is_written_down(watched):
-    first, second = watched
-    for instance in watched:
+def test_logins_changes_and_denials_are_logged(audited):
+    first, second = audited
+    for instance in audited:
         assert wait_for(instance, "start")["instance"] == instance.name
         assert (instance.folder / "data" / "audit.log").stat().st_mode & 0o777 == 0o600
     first.sql("CREATE TABLE visits (id INT PRIMARY KEY)")
     first.sql("CREATE USER ann PASSWORD ?", PASSWORD)
-    changes = [wait_for(instance, "change", what="visits") for instance in watched]
+    changes = [wait_for(instance, "change", what="visits") for instance in audited]
     assert changes[0]["index"] == changes[1]["index"] and changes[0]["user"] == "admin"
-    asked = wait_for(first, "asked", index=str(changes[0]["index"]))
-    assert asked["user"] == "admin" and re.match(r"127\.0\.0\.1:\d+", asked["address"])
+    request = wait_for(first, "asked", index=str(changes[0]["index"]))
+    assert request["user"] == "admin" and re.match(r"127\.0\.0\.1:\d+", request["address"])
     ann = login(second, "ann")
     assert wait_for(second, "login", user="ann")["address"].startswith("127.0.0.1:")
     refused(ann, "SELECT * FROM visits")
@@ -56,14 +56,14 @@ def test_who_did_what_is_written_down(watched):
     wait_for(second, "change", what="sql_timeout_s")
     second.stop()
     assert lines(second)[-1]["event"] == "stop"
-    for instance in watched:
+    for instance in audited:
         text = (instance.folder / "data" / "audit.log").read_text()
         assert PASSWORD not in text and "geheim" not in text
     second.start()
-    watched.wait_whole()
+    audited.wait_whole()
 
 
-def test_nothing_waits_for_a_pipe_that_nobody_reads(workshop):
+def test_an_unread_audit_pipe_does_not_block_statements(workshop):
     pipe = workshop.folder / "pipe"
     os.mkfifo(pipe)
     (instance,) = workshop.cluster(1, audit=str(pipe)).start().wait_balanced()
@@ -74,15 +74,15 @@ def test_nothing_waits_for_a_pipe_that_nobody_reads(workshop):
         assert sql(instance.connect(), "SELECT count(*) FROM u") == [[0]]
 
 
-def test_a_file_that_can_not_be_written_is_refused(workshop):
+def test_an_unwritable_audit_file_fails_the_start(workshop):
     cluster = workshop.cluster(1, audit="/nowhere/audit.log")
     cluster[0].start()
     assert cluster[0].exit_code() == 1
     assert "/nowhere/audit.log" in cluster[0].log()
 
 
-def test_statements_of_who_is_audited_are_written_down(watched):
-    first, second = watched
+def test_statements_of_audited_users_are_logged(audited):
+    first, second = audited
     first.sql("CREATE TABLE seen (id INT PRIMARY KEY)")
     for name in ("reads", "both", "free"):
         first.sql(f"CREATE USER {name} PASSWORD '{PASSWORD}'")
@@ -114,15 +114,15 @@ def test_statements_of_who_is_audited_are_written_down(watched):
         first.sql("ALTER USER both SET audit = 'all'")
     both = login(second, "both")
     refused(both, "ALTER USER both RESET audit")
-    # What runs is named, and so is who asks, by the name of today.
+    # The line names the called procedure, and the caller by their current name.
     first.sql("ALTER USER both RENAME TO renamed")
     with pytest.raises(tarantool.error.DatabaseError):
         both.call("picodata.call", (None, None, None, "pay"))
     wait_for(second, "statement", called="pay", user="renamed")
 
 
-def test_statements_are_whole_and_without_passwords(watched):
-    first, _ = watched
+def test_statements_are_logged_in_full_without_passwords(audited):
+    first, _ = audited
     boss = programs.user(first, "boss", "admin")
     first.sql("CREATE TABLE notes (id INT PRIMARY KEY, note TEXT)")
     first.sql("ALTER USER boss SET audit = 'read'")
@@ -151,8 +151,8 @@ def test_statements_are_whole_and_without_passwords(watched):
         assert "hush" not in wait_for(first, "statement", user="boss", text=f"USER u{number}")["text"]
 
 
-def test_changes_say_what_changed(watched):
-    first, _ = watched
+def test_change_events_describe_the_change(audited):
+    first, _ = audited
     first.sql("CREATE TABLE altered (id INT PRIMARY KEY)")
     first.sql("CREATE ROLE altered")
     for text, what in [
@@ -164,23 +164,23 @@ def test_changes_say_what_changed(watched):
         wait_for(first, "change", what=what)
 
 
-def test_work_on_another_instance_is_noted_for_its_user(watched):
-    first, _ = watched
+def test_work_on_another_instance_is_logged_under_the_calling_user(audited):
+    first, _ = audited
     first.sql("CREATE TABLE looked (id INT PRIMARY KEY)")
     first.sql("CREATE PROCEDURE look(k INT) LANGUAGE lua ON TABLE looked (k) AS $$ picodata.crud.get('looked', k) $$")
     programs.user(first, "looker", "SELECT ON looked", "EXECUTE ON PROCEDURE look")
     first.sql("ALTER USER looker SET audit = 'read'")
-    for instance in watched:
+    for instance in audited:
         looker = programs.Client(instance, "looker", "long enough")
         looker.sql("CALL look(1)")
         programs.refusal("ACCESS_DENIED", looker.sql, "DROP TABLE looked")
         wait_for(instance, "denied", user="looker")
-    found = [line for instance in watched for line in lines(instance)]
+    found = [line for instance in audited for line in lines(instance)]
     assert [line["user"] for line in found if line.get("table") == "looked"] == ["looker", "looker"]
     assert [line["user"] for line in found if "looked" in line.get("message", "")] == ["looker", "looker"]
 
 
-def test_a_forwarded_function_of_a_role_is_noted_for_its_caller(workshop):
+def test_a_forwarded_role_function_is_logged_under_its_caller(workshop):
     cluster = workshop.cluster(2, audit="audit.log")
     unaudited = cluster.add(audit=None)
     first, second, _ = cluster.start().wait_balanced()
@@ -188,26 +188,26 @@ def test_a_forwarded_function_of_a_role_is_noted_for_its_caller(workshop):
     programs.deploy(first, "maker", code)
     programs.user(first, "caller", "EXECUTE ON FUNCTION maker.make")
 
-    def asked(instance, role):
+    def request_line(instance, role):
         return wait_for(instance, "asked", index=str(wait_for(instance, "change", what=role)["index"]))
 
     programs.Client(first, "caller", "long enough").call("role.call", "maker.make", ["everywhere"], {"on": "all"})
-    here, there = (asked(instance, f"everywhere_{instance.name}") for instance in (first, second))
+    here, there = (request_line(instance, f"everywhere_{instance.name}") for instance in (first, second))
     assert (here["user"], there["user"], "address" in here, "address" in there) == ("caller", "caller", True, False)
     programs.Client(unaudited, "caller", "long enough").call("role.call", "maker.make", ["named"], {"on": second.name})
-    line = asked(second, f"named_{second.name}")
+    line = request_line(second, f"named_{second.name}")
     assert (line["user"], line.get("address")) == ("caller", None)
 
 
 @pytest.mark.parametrize("user", ["pico_service", "pico_replication"])
-def test_wrong_passwords_of_service_users_are_noted(watched, user):
+def test_failed_logins_of_service_users_are_logged(audited, user):
     with pytest.raises(tarantool.error.DatabaseError):
-        login(watched[0], user, "a typo")
-    wait_for(watched[0], "login refused", user=user)
+        login(audited[0], user, "a typo")
+    wait_for(audited[0], "login refused", user=user)
 
 
-def test_delayed_logins_do_not_take_all_message_slots(watched):
-    first, _ = watched
+def test_delayed_logins_do_not_take_all_message_slots(audited):
+    first, _ = audited
     programs.user(first, "forgetful")
     request = msgpack.packb({0: 7, 1: 1}) + msgpack.packb({0x23: "forgetful", 0x21: ["chap-sha1", "x" * 20]})
     free, delayed, surplus = 5, 32, 63
@@ -220,7 +220,7 @@ def test_delayed_logins_do_not_take_all_message_slots(watched):
             assert part
 
 
-def test_lines_that_wait_are_bounded_by_their_bytes(workshop):
+def test_the_audit_buffer_is_limited_in_bytes_and_counts_dropped_lines(workshop):
     pipe = workshop.folder / "pipe"
     os.mkfifo(pipe)
     (instance,) = workshop.cluster(1, audit=str(pipe)).start().wait_balanced()

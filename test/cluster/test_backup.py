@@ -1,4 +1,4 @@
-"""`picodata.backup`: copies of running instances, which start as a cluster of their own on other addresses."""
+"""`picodata.backup`: backups of running instances start as a separate cluster at other addresses."""
 
 import pytest
 import tarantool
@@ -13,7 +13,7 @@ def refused(instance, folder):
 
 
 def restored(workshop, cluster, folder):
-    """A cluster on the copies, not started, at other addresses."""
+    """Returns a cluster, not yet started, that uses the backups as its data folders and has other addresses."""
     copy = workshop.cluster(len(cluster), replication_factor=2)
     for instance in copy:
         instance.config["data_dir"] = str(folder / instance.name)
@@ -21,7 +21,7 @@ def restored(workshop, cluster, folder):
 
 
 @pytest.mark.parametrize("masters_first", [True, False])
-def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path, masters_first):
+def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop, tmp_path, masters_first):
     cluster = workshop.pairs()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("CREATE TABLE cold (id INT PRIMARY KEY, v INT) USING vinyl")
@@ -70,7 +70,7 @@ def test_a_running_cluster_is_copied_and_restored_beside_it(workshop, tmp_path, 
     assert {i["address"] for i in copy[0].status()["instances"]} == {i.address for i in copy}
 
 
-def test_what_is_no_place_for_a_backup_is_refused(workshop, tmp_path):
+def test_an_invalid_backup_folder_is_refused(workshop, tmp_path):
     instance = workshop.cluster(1).start()[0]
     (tmp_path / "file").write_text("mine")
     (tmp_path / "dangling").symlink_to(tmp_path / "nothing")

@@ -1,4 +1,4 @@
-"""However instances are started, exactly one cluster comes of it, and it comes back after every kind of stop."""
+"""Instances form exactly one cluster in any start order, and the cluster recovers from every kind of stop."""
 
 import time
 
@@ -15,7 +15,7 @@ def names(status):
     return sorted(i["name"] for i in status["instances"])
 
 
-def test_all_at_once(workshop):
+def test_instances_started_together_form_one_cluster(workshop):
     cluster = workshop.cluster(4, replication_factor=2).start().wait_balanced()
     assert len(cluster_ids(cluster)) == 1
     for instance in cluster:
@@ -30,7 +30,7 @@ def test_all_at_once(workshop):
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (1, 2, 0)])
-def test_one_by_one_in_any_order(workshop, order):
+def test_instances_started_in_any_order_form_one_cluster(workshop, order):
     cluster = workshop.cluster(3)
     for index in order:
         cluster[index].start()
@@ -40,16 +40,16 @@ def test_one_by_one_in_any_order(workshop, order):
     assert names(cluster[0].status()) == ["i1", "i2", "i3"]
 
 
-def test_one_alone(workshop):
+def test_a_single_instance_forms_a_cluster(workshop):
     cluster = workshop.cluster(1).start()
     assert cluster[0].sql("SELECT 1 + 1") == [[2]]
 
 
 @pytest.mark.parametrize("first", ["of the cluster", "of a replicaset"])
 @pytest.mark.parametrize("point", ["start.placed", "start.storage_empty", "start.storage_open"])
-def test_a_first_member_that_dies_while_it_makes_its_storage_makes_it_again(workshop, first, point):
+def test_a_first_member_recovers_from_a_crash_while_creating_its_storage(workshop, first, point):
     cluster = workshop.cluster(2)
-    # The smallest address founds the cluster.
+    # The instance with the smallest address bootstraps the cluster.
     dying = cluster[0] if first == "of the cluster" else cluster[1]
     failpoint = workshop.folder / "failpoint"
     failpoint.write_text(f"{point} exit\n")
@@ -66,8 +66,8 @@ def test_a_first_member_that_dies_while_it_makes_its_storage_makes_it_again(work
 
 
 @pytest.mark.parametrize("secret", ["Zm9v+YmFy/cXV4==", "ab/cd", "a@b:c d%", "päss"])
-def test_any_secret_will_do_and_stays_secret(workshop, secret):
-    """Replicas prove it in a URI."""
+def test_any_cluster_secret_works_and_is_not_logged(workshop, secret):
+    """Replicas pass the secret in a URI, where these characters are special."""
     cluster = workshop.cluster(2, replication_factor=2, cluster_secret=secret).start()
     cluster.wait_in_sync()
     cluster[0].stop()
@@ -77,7 +77,7 @@ def test_any_secret_will_do_and_stays_secret(workshop, secret):
     assert all(secret not in instance.log() for instance in cluster)
 
 
-def test_only_its_owner_reads_the_data(workshop):
+def test_the_data_folder_is_readable_only_by_its_owner(workshop):
     cluster = workshop.cluster(1).start()
     folder = cluster[0].folder / "data"
     assert folder.stat().st_mode & 0o777 == 0o700
@@ -88,7 +88,7 @@ def test_only_its_owner_reads_the_data(workshop):
     assert f"chmod 700 {folder}" in cluster[0].log()
 
 
-def test_join_later(workshop):
+def test_an_instance_can_join_a_running_cluster(workshop):
     cluster = workshop.cluster(2).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
@@ -98,7 +98,7 @@ def test_join_later(workshop):
     assert late.sql("SELECT * FROM t ORDER BY id") == [[1, "a"], [2, "b"], [3, "c"]]
 
 
-def test_restart_of_one(workshop):
+def test_each_instance_can_restart_and_keep_its_data(workshop):
     cluster = workshop.cluster(3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, "x"] for i in range(100)])
@@ -112,7 +112,7 @@ def test_restart_of_one(workshop):
 
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
-def test_restart_of_all(workshop, how):
+def test_the_whole_cluster_can_restart_and_keep_its_data(workshop, how):
     cluster = workshop.cluster(4, replication_factor=2).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
@@ -148,7 +148,7 @@ def test_a_late_joiner_gets_a_snapshot(workshop):
     cluster = workshop.cluster(1).start()
     first = cluster[0]
     first.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
-    # Each row is an entry of the log; it is compacted when it holds 16 MB.
+    # Each row is one entry of the Raft log, which is compacted when it reaches 16 MB.
     rows = 0
     while first.status()["raft_first_index"] < 100:
         first.sql("INSERT INTO g VALUES (?, ?)", rows, "x" * 200_000)
@@ -169,7 +169,7 @@ def test_a_late_joiner_gets_a_snapshot(workshop):
     assert late.status()["snapshots_installed"] == 0, "one that was away for a moment catches up by the log"
 
 
-def test_expelled_instances_are_gone(workshop):
+def test_an_expelled_instance_exits_and_cannot_restart(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     leader = cluster.leader()
     masters = [r["master"] for r in leader.status()["replicasets"]]
@@ -185,29 +185,29 @@ def test_expelled_instances_are_gone(workshop):
     assert rest[1].sql("SELECT 1") == [[1]]
 
 
-def move(instance):
-    """Gives an instance that has ended another address."""
+def change_address(instance):
+    """Assigns a new address to a stopped instance."""
     instance.port = ports.take()
     instance.address = f"127.0.0.1:{instance.port}"
     instance.config["listen"] = instance.address
     return instance
 
 
-def knows(asked, moved):
+def knows_address(asked, moved):
     return {i["name"]: i["address"] for i in asked.status()["instances"]}[moved.name] == moved.address
 
 
 @pytest.mark.parametrize("size", [2, 3])
-def test_an_instance_comes_back_at_another_address(workshop, size):
-    """Of two voters neither is a majority: the one that stayed answers where it is asked from."""
+def test_an_instance_can_restart_at_another_address(workshop, size):
+    """With two voters neither is a majority, so the one that stayed must reply to the sender's new address."""
     cluster = workshop.cluster(size, replication_factor=size).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster.wait_in_sync()
     for instance in cluster:
         instance.stop()
-        move(instance).start()
+        change_address(instance).start()
         for other in cluster:
-            cluster.wait_on(other, lambda i, moved=instance: knows(i, moved), "the address to be known")
+            cluster.wait_on(other, lambda i, moved=instance: knows_address(i, moved), "the address to be known")
         cluster.wait_whole()
         cluster.wait_in_sync()
     assert [i.sql("INSERT INTO t VALUES (?)", at) for at, i in enumerate(cluster)] == [1] * size
@@ -215,18 +215,18 @@ def test_an_instance_comes_back_at_another_address(workshop, size):
 
 
 @pytest.mark.parametrize("size, replication_factor", [(3, 3), (4, 2)])
-def test_a_whole_cluster_comes_back_at_other_addresses(workshop, size, replication_factor):
-    """Copied to other machines, for instance. `peers` says where the others are now."""
+def test_a_whole_cluster_can_restart_at_other_addresses(workshop, size, replication_factor):
+    """For example after a copy to other machines. `peers` lists the new addresses."""
     cluster = workshop.cluster(size, replication_factor=replication_factor).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster.wait_in_sync()
     cluster[0].sql("INSERT INTO t VALUES (1), (2), (3), (4)")
     voters = {i["name"] for i in cluster[0].status()["instances"] if i["voter"]}
     cluster.stop()
-    peers = [move(instance).address for instance in cluster]
+    peers = [change_address(instance).address for instance in cluster]
     for instance in cluster:
         instance.config["peers"] = peers
-    # The others do not listen yet when this one tells them where it is.
+    # The others are not listening yet when this instance announces its new address.
     first = next((i for i in cluster if i.name not in voters), cluster[0])
     before = len(first.log())
     first.start()
@@ -237,11 +237,11 @@ def test_a_whole_cluster_comes_back_at_other_addresses(workshop, size, replicati
     cluster.wait_whole().wait_in_sync()
     for instance in cluster:
         assert instance.sql("SELECT count(*) FROM t") == [[4]]
-        assert all(knows(instance, other) for other in cluster)
+        assert all(knows_address(instance, other) for other in cluster)
 
 
-def test_status_says_who_is_leaving(workshop):
-    """The last member of a replicaset whose buckets may not move can not go yet."""
+def test_status_shows_which_instances_are_leaving(workshop):
+    """The last member of a replicaset cannot leave while balancing is off, because its buckets cannot move."""
     cluster = workshop.cluster(2).start().wait_balanced()
     cluster[0].call("set_setting", "balance", False)
     assert not any(i["leaving"] for i in cluster[0].status()["instances"])

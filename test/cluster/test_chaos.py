@@ -24,18 +24,18 @@ def test_nothing_acknowledged_is_lost_when_instances_die_and_stop(tmp_path):
     check(run(tmp_path, until(SECONDS), seed=1, with_network=False), SECONDS)
 
 
-def test_nothing_acknowledged_is_lost_when_the_network_parts(tmp_path):
+def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path):
     reason = network.why_not()
     if reason:
         pytest.skip(reason)
     check(run(tmp_path, until(SECONDS), seed=2, with_network=True), SECONDS)
 
 
-def test_nothing_is_lost_doubled_or_left_behind_while_weights_tiers_and_rules_change(tmp_path):
+def test_no_row_is_lost_duplicated_or_misplaced_while_weights_tiers_and_rules_change(tmp_path):
     report = run(tmp_path, until(SECONDS), seed=3, with_network=not network.why_not(), has_tiers=True)
     check(report, SECONDS)
     assert report.changes_of_tier and report.changes_of_weight
 
 
-def test_each_task_has_its_effects_once_under_all_faults(tmp_path):
+def test_each_task_takes_effect_once_under_all_faults(tmp_path):
     print(ledger.run(tmp_path, tasks=1000, seed=1, rate=500))

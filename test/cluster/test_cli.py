@@ -1,4 +1,4 @@
-"""The command `picodata` and the ways to install it, as a new user meets them."""
+"""The `picodata` command and the ways to install it."""
 
 import csv
 import fcntl
@@ -20,7 +20,7 @@ PROGRAM = ROOT / "lua" / "bin" / "picodata"
 
 
 def run(*words, program=PROGRAM, text="", env=None, cwd=None):
-    """Runs the command: its exit status, output and complaints."""
+    """Runs the command and returns its exit status, stdout and stderr."""
     done = subprocess.run(
         [program, *words],
         input=text,
@@ -45,7 +45,7 @@ def shop(shared_workshop):
     return cluster
 
 
-def test_usage(tmp_path):
+def test_usage_is_printed_for_help_and_unknown_commands(tmp_path):
     for words in [["--help"], ["help"], ["-h"]]:
         status, out, _ = run(*words)
         assert status == 0 and "picodata sql" in out and "picodata run" in out
@@ -56,7 +56,7 @@ def test_usage(tmp_path):
 
 
 def listed_commands():
-    """The words of each command in the help."""
+    """Returns the name of each command in the help, as a list of words."""
     lines = [line.split("  ")[0].split()[1:] for line in run("help")[1].splitlines() if line.startswith("picodata ")]
     return [words[:2] if words[0] in ("role", "demo") else words[:1] for words in lines]
 
@@ -93,19 +93,19 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
         ("demo strat", 'does not take "strat"'),
     ],
 )
-def test_an_invalid_command_line_does_nothing(shop, line, complaint):
+def test_an_invalid_command_line_is_a_usage_error(shop, line, complaint):
     status, out, err = run(*line.replace("DB", address(shop[0])).split())
     assert (status, out) == (2, "") and complaint in err and PASSWORD not in err, err
 
 
-def test_an_address_may_be_short_or_stand_first(shop):
+def test_an_address_may_be_only_a_port_or_precede_the_arguments(shop):
     env, port = {**environment(), "PICODATA_PASSWORD": PASSWORD}, shop[0].address.split(":")[1]
     for words in (["settings", port], ["settings", f":{port}"], ["role", "status", port]):
         assert run(*words, env=env)[0] == 0, words
     assert run("set", shop[0].address, "sql_rows_max", "default", env=env)[0] == 0
 
 
-def test_each_text_runs_in_its_order_up_to_the_first_error(shop):
+def test_c_options_run_in_order_until_the_first_error(shop):
     texts = ["-c", "SELECT 1 AS a", "-c", "SELEC", "-c", "SELECT 3 AS c"]
     assert run("sql", address(shop[0]), "--csv", *texts)[:2] == (1, "a\n1\n")
     assert run("sql", address(shop[0]), "--csv", "--force", *texts)[:2] == (1, "a\n1\nc\n3\n")
@@ -127,7 +127,7 @@ VALUES = {
 }
 
 
-def test_output_that_is_no_terminal_has_every_row_character_and_digit(shop):
+def test_piped_output_is_never_truncated_or_rounded(shop):
     at, query = address(shop[0]), "SELECT " + ", ".join(f"{value} AS c{n}" for n, value in enumerate(VALUES))
     assert [cell.strip() for cell in run("sql", at, "-c", query)[1].splitlines()[2].split("|")] == [*VALUES.values()]
     assert run("sql", at, "--csv", "-c", query)[1].splitlines()[1].split(",") == [*VALUES.values()]
@@ -144,14 +144,14 @@ def test_csv_keeps_separators_line_breaks_and_null(shop):
     assert out.endswith(',"",\n')
 
 
-def test_output_that_can_not_be_written_fails(shop):
+def test_an_output_write_error_fails_the_command(shop):
     with open("/dev/full", "w") as full:
         words = [PROGRAM, "sql", address(shop[0]), "-c", "SELECT 1"]
         done = subprocess.run(words, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True, timeout=60)
     assert done.returncode == 1 and "cannot be written" in done.stderr
 
 
-def test_a_reader_that_leaves_causes_no_message(shop):
+def test_a_closed_output_pipe_prints_no_error(shop):
     reading, writing = os.pipe()
     os.close(reading)
     with open(writing, "w") as pipe:
@@ -178,7 +178,7 @@ INSERT INTO public.dumped VALUES (1);
 """
 
 
-def test_set_is_obeyed_or_refused(shop):
+def test_set_statements_are_applied_or_refused(shop):
     at = address(shop[0])
     status, _, err = run("sql", at, text=DUMP)
     assert (status, err) == (0, "") and shop[0].sql("SELECT * FROM dumped") == [[1]]
@@ -222,7 +222,7 @@ def test_a_command_may_follow_an_empty_statement(shop):
     assert (status, err) == (0, "") and "integer" in out
 
 
-def test_a_transaction_is_sent_as_one(shop):
+def test_a_transaction_is_sent_as_one_request(shop):
     shop[0].sql("CREATE TABLE account (id INT PRIMARY KEY, n INT NOT NULL CHECK (n >= 0))")
     shop[0].sql("INSERT INTO account VALUES (1, 5)")
     update = "UPDATE account SET n = {} WHERE id = 1;"
@@ -240,7 +240,7 @@ def test_a_transaction_is_sent_as_one(shop):
     assert run("sql", address(shop[0]), "--csv", "-c", reading)[:2] == (0, "n\n7\n")
 
 
-def test_semicolons_in_strings_and_comments_end_no_statement(shop):
+def test_semicolons_in_strings_and_comments_do_not_end_a_statement(shop):
     for text, shown in [("$$a;b$$", "a;b"), ("$t$a;$$;b$t$", "a;$$;b"), (r"E'a\';b'", "a';b"), ("'a;' || 'b'", "a;b")]:
         status, out, err = run("sql", address(shop[0]), "-c", f"SELECT {text} AS x; SELECT 1 AS y /* a /* ; */ ; */")
         assert (status, err) == (0, "") and shown in out and " y" in out, (text, out, err)
@@ -253,7 +253,7 @@ def test_an_unfinished_statement_is_an_error(shop):
     assert shop[0].sql("SELECT count(*) FROM t WHERE id = 9") == [[0]]
 
 
-def test_what_fails_says_why_and_ends_with_1(shop):
+def test_failures_print_the_reason_and_exit_nonzero(shop):
     status, _, err = run("sql", address(shop[0]), "-c", "SELECT nme FROM t")
     assert status == 1 and 'did you mean "name"' in err and "20102" in err
     status, _, err = run("sql", address(shop[0]), text="SELEC 1;\nSELECT 1;")
@@ -286,7 +286,7 @@ DELETE FROM price;
 """
 
 
-def test_a_script_ends_at_its_first_error_and_names_the_line(shop, tmp_path):
+def test_a_script_stops_at_its_first_error_and_names_the_line(shop, tmp_path):
     file = tmp_path / "prices.sql"
     file.write_text(SCRIPT)
     status, _, err = run("sql", address(shop[0]), text=SCRIPT)
@@ -300,30 +300,30 @@ def test_a_script_ends_at_its_first_error_and_names_the_line(shop, tmp_path):
     assert status == 1 and err.count("ERROR") == 3
     assert shop[0].sql("SELECT count(*) FROM price") == [[0]]
     shop[0].sql("DROP TABLE price")
-    # What the server counts from the beginning of the statement.
+    # The server reports positions within the statement; the console converts them to positions in the script.
     err = run("sql", address(shop[0]), text="SELECT 1;\n\nSELECT 2; SELECT FROM FROM;\n")[2]
     assert "at line 3, column 23\n" in err, err
 
 
-def saved(encoding="utf-8", mark=b"", end="\n"):
-    """A script with an umlaut, as some program saves it."""
+def encoded_script(encoding="utf-8", mark=b"", end="\n"):
+    """Returns a script with an umlaut in the given encoding, byte order mark and line ending."""
     return mark + "-- Städte\nSELECT 'Köln' AS city;\n".replace("\n", end).encode(encoding)
 
 
 @pytest.mark.parametrize(
     "script",
     [
-        saved(),
-        saved(mark=b"\xef\xbb\xbf"),
-        saved("utf-16-le", b"\xff\xfe", "\r\n"),
-        saved("utf-16-be", b"\xfe\xff"),
-        saved(end="\r\n"),
-        saved(end="\r"),
-        saved().rstrip(),
+        encoded_script(),
+        encoded_script(mark=b"\xef\xbb\xbf"),
+        encoded_script("utf-16-le", b"\xff\xfe", "\r\n"),
+        encoded_script("utf-16-be", b"\xfe\xff"),
+        encoded_script(end="\r\n"),
+        encoded_script(end="\r"),
+        encoded_script().rstrip(),
     ],
     ids=["plain", "marked", "UTF-16LE", "UTF-16BE", "Windows", "old Mac", "no last newline"],
 )
-def test_a_script_is_read_as_people_save_it(shop, tmp_path, script):
+def test_scripts_are_read_in_common_encodings_and_line_endings(shop, tmp_path, script):
     file = tmp_path / "city.sql"
     file.write_bytes(script)
     words = [PROGRAM, "sql", address(shop[0])]
@@ -340,9 +340,9 @@ def test_only_the_first_byte_order_mark_counts(shop):
     assert done.returncode != 0 and b"0xFE" in done.stderr
 
 
-def test_a_script_that_can_not_be_read_runs_no_statement(shop, tmp_path):
+def test_a_script_with_invalid_utf8_runs_no_statement(shop, tmp_path):
     file = tmp_path / "city.sql"
-    file.write_bytes(b"CREATE TABLE city (name TEXT PRIMARY KEY);\n" + saved("cp1252"))
+    file.write_bytes(b"CREATE TABLE city (name TEXT PRIMARY KEY);\n" + encoded_script("cp1252"))
     with open(file, "rb") as text:
         done = subprocess.run([PROGRAM, "sql", address(shop[0])], env=environment(), stdin=text, capture_output=True)
     assert done.returncode == 1 and b"line 2" in done.stderr and b"UTF-8" in done.stderr
@@ -366,7 +366,7 @@ class Prompt:
         os.write(self.terminal, text.encode())
 
     def shows(self, text):
-        """Waits until it has shown the text, and returns what came before."""
+        """Waits until the terminal shows the text, and returns the output read so far."""
         shown = ""
         while text not in shown:
             assert select.select([self.terminal], [], [], 30)[0], f"waited for {text!r}, and it shows {shown!r}"
@@ -375,7 +375,7 @@ class Prompt:
 
 
 def control_terminal():
-    """Makes standard input the terminal whose Ctrl-C reaches this process."""
+    """Makes standard input the controlling terminal, so that Ctrl-C reaches this process."""
     fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
 
@@ -411,7 +411,7 @@ def test_a_table_is_described_with_its_keys(shop):
     assert "primary key (po, at)" in out and "index line_article (article)" in out
 
 
-def test_operators_need_no_connector(shop):
+def test_admin_commands_work_from_the_cli(shop):
     at = address(shop[0])
     assert run("weight", "default_2", "2", at)[0] == 0
     assert shop[0].replicaset("default_2")["weight"] == 2
@@ -426,7 +426,7 @@ def test_operators_need_no_connector(shop):
     assert status == 1 and "error 20002" in err
 
 
-def test_labels_are_changed_one_by_one(shop):
+def test_labels_can_be_set_and_removed_individually(shop):
     at = address(shop[0])
     assert run("labels", "i2", "kind=compute", "disk=ssd", at)[0] == 0
     assert "disk=ssd rack=3" in run("labels", "i2", "kind=", "rack=3", at)[1]
@@ -434,7 +434,7 @@ def test_labels_are_changed_one_by_one(shop):
     assert (run("labels", "i9", at)[0], run("labels", "a=b", at)[0]) == (1, 2)
 
 
-def test_a_link_to_the_command_runs_it(tmp_path):
+def test_the_command_runs_through_a_symbolic_link(tmp_path):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "picodata").symlink_to(PROGRAM)
     (tmp_path / "pico").symlink_to("bin/picodata")
@@ -484,7 +484,7 @@ def test_an_instance_runs_from_a_yaml_file(workshop, tmp_path):
         ("name: i1\nlisten: 0.0.0.0:1\nadvertise: 127.0.0.1:1", "admin_password"),
     ],
 )
-def test_a_wrong_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
+def test_an_invalid_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
     if text is not None:
         (tmp_path / "f.yaml").write_text(text, encoding="latin-1")
     status, _, err = run("run", tmp_path / "f.yaml", cwd=tmp_path)
@@ -505,7 +505,7 @@ def test_a_wrong_yaml_file_is_refused_with_the_reason(tmp_path, text, word):
         ("a: x${y\nb: ${1}${#x}\nc: ${PW}${", {"a": "x${y", "b": "${1}${#x}", "c": "pw${"}),
     ],
 )
-def test_yaml_that_tarantool_reads_is_read(text, value):
+def test_yaml_accepted_by_tarantools_parser_is_accepted(text, value):
     code = """local value = require('picodata.yaml_file').decode(io.read('*a'), {strings = true, variables = true})
         io.write(require('json').encode(value)) os.exit(0)"""
     env = {**environment(), "PW": "pw"}
@@ -514,7 +514,7 @@ def test_yaml_that_tarantool_reads_is_read(text, value):
 
 
 @pytest.mark.parametrize("folder", ["copies/2026-01-31T10:00", "./10:00", "../me@host"])
-def test_a_folder_with_a_colon_is_no_address(folder):
+def test_a_folder_with_a_colon_is_not_parsed_as_an_address(folder):
     code = f"""local arguments = require('picodata.arguments')
         local given = arguments.parse(arguments.find_command(require('picodata.commands'), {{'backup', '{folder}'}}))
         io.write(given.folder) os.exit(0)"""
@@ -522,12 +522,12 @@ def test_a_folder_with_a_colon_is_no_address(folder):
     assert done.stdout == folder, done.stderr
 
 
-def test_a_folder_is_no_file_of_options(tmp_path):
+def test_run_refuses_a_folder_as_its_options_file(tmp_path):
     assert run("run", tmp_path) == (1, "", f"picodata: {tmp_path}: Is a directory\n")
 
 
 def plain_environment():
-    """The environment of a user who has set no paths."""
+    """Returns the environment without LUA_PATH and LUA_CPATH."""
     return {key: value for key, value in os.environ.items() if key not in ("LUA_PATH", "LUA_CPATH")}
 
 
@@ -546,7 +546,7 @@ def test_make_env_lets_any_tarantool_find_the_build(tmp_path):
     assert done.stdout.startswith("function") and done.stdout.strip().endswith("/lua/bin/picodata")
 
 
-def test_what_make_install_puts_below_a_prefix_runs_from_there(workshop, tmp_path):
+def test_make_install_produces_a_working_installation(workshop, tmp_path):
     prefix = tmp_path / "prefix"
     make("install", f"PREFIX={prefix}")
     program = prefix / "bin" / "picodata"
@@ -567,7 +567,7 @@ def test_what_make_install_puts_below_a_prefix_runs_from_there(workshop, tmp_pat
 
 
 @pytest.mark.timeout(3600)
-def test_luarocks_make_installs_what_require_finds(tmp_path):
+def test_luarocks_make_installs_a_loadable_module(tmp_path):
     if not shutil.which("luarocks"):
         pytest.skip("luarocks is not installed: apt-get install luarocks")
     tree = tmp_path / "tree"
@@ -585,7 +585,7 @@ def test_luarocks_make_installs_what_require_finds(tmp_path):
     assert run("help", program=tree / "bin" / "picodata", env=plain_environment())[0] == 0
 
 
-def test_status_tells_what_it_can_not_know(workshop):
+def test_status_without_a_leader_warns_that_it_is_stale(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster[1].kill()
@@ -607,7 +607,7 @@ def test_status_exits_with_3_while_buckets_are_not_served(workshop):
     assert "are not served" in out and run("status", at, "--json")[0] == 3
 
 
-def test_status_names_spares_voters_and_places(workshop):
+def test_status_shows_spares_voters_and_failure_domains(workshop):
     cluster = workshop.cluster(2, failure_domain={"zone": "a"}).start().wait_balanced()
     db = cluster[0]
 

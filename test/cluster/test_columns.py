@@ -1,4 +1,4 @@
-"""Tables that are read whole again and again have a columnar copy: users can tell only by the time that it takes."""
+"""Tables that are scanned repeatedly get a columnar copy, which changes only the speed of queries."""
 
 import random
 import re
@@ -27,7 +27,7 @@ def fill(cluster, rows=ROWS):
 
 
 def read_from_copies(cluster, query=TOTALS):
-    """How many rows came from copies, as EXPLAIN ANALYZE tells."""
+    """Returns the number of rows read from columnar copies, according to EXPLAIN ANALYZE."""
     lines = [row[0] for row in cluster[0].sql(f"EXPLAIN ANALYZE {query}")]
     counts = [re.search(r"columnar_rows=([\d.]+)( K)?", line) for line in lines if "Scan t" in line]
     assert counts, lines
@@ -35,7 +35,7 @@ def read_from_copies(cluster, query=TOTALS):
 
 
 def wait_until_copied(cluster, query=TOTALS, rows=ROWS):
-    """Nothing is kept before what was written by then is known to be in the log. Shown in thousands with two digits."""
+    """Rows are cached only once earlier writes are known to be in the WAL. EXPLAIN rounds the count to tens."""
     wait_until(lambda: abs(read_from_copies(cluster, query) - rows) <= 10, "all rows to come from copies")
 
 
@@ -46,7 +46,7 @@ def cluster(workshop):
     return cluster
 
 
-def test_a_table_that_is_read_whole_twice_is_copied_and_read_from_the_copy(cluster):
+def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
     answers = [cluster[0].sql(TOTALS)]
     assert columnar_bytes(cluster) == [0, 0] and triggers(cluster) == [0, 0]
     answers.append(cluster[0].sql(TOTALS))
@@ -54,7 +54,7 @@ def test_a_table_that_is_read_whole_twice_is_copied_and_read_from_the_copy(clust
     wait_until_copied(cluster)
     answers.append(cluster[0].sql(TOTALS))
     assert answers == [[[ROWS, sum(id % 100 for id in range(ROWS)), "s9999", 100]]] * 3
-    # Other columns are added, and a write drops those around it only.
+    # Other columns are added on demand, and a write invalidates only the chunk that contains its row.
     before = columnar_bytes(cluster)
     for _ in range(2):
         assert cluster[0].sql("SELECT count(*) FROM t WHERE id % 2 = 0") == [[ROWS // 2]]
@@ -65,7 +65,7 @@ def test_a_table_that_is_read_whole_twice_is_copied_and_read_from_the_copy(clust
     assert read_from_copies(cluster) == ROWS
 
 
-def test_the_setting_bounds_what_is_kept(cluster):
+def test_sql_columnar_max_mb_limits_the_copies(cluster):
     wait_until_copied(cluster)
     assert all(columnar_bytes(cluster))
     with pytest.raises(tarantool.error.DatabaseError):
@@ -94,7 +94,7 @@ def test_a_table_that_is_only_written_to_loses_its_copy(cluster):
 
 
 class Model:
-    """The rows as they have to be, and the changes of them."""
+    """The expected rows, with methods that apply the same change to them and to the cluster."""
 
     def __init__(self, cluster, seed):
         self.cluster, self.chance = cluster, random.Random(seed)
@@ -127,18 +127,18 @@ class Model:
         self.rows = {id: row for id, row in self.rows.items() if not low + 100 <= id <= low + 800}
 
     def refused(self):
-        """Some rows of it are written before the one that fails."""
+        """A failing INSERT, which writes some rows before the one that fails."""
         there = self.ids(1)[0]
         first = max(self.rows) + 1
         values = ", ".join(f"({id}, 1, 'never')" for id in [*range(first, first + 40), there])
         with pytest.raises(tarantool.error.DatabaseError):
             self.cluster[0].sql(f"INSERT INTO t VALUES {values}")
-        # Replicasets that it did not fail on keep theirs.
+        # Replicasets on which the statement did not fail keep their rows.
         for id, v, s in self.cluster[0].sql("SELECT id, v, s FROM t WHERE id >= ?", first):
             self.rows[id] = [id, v, s]
 
     def raw(self):
-        """Past picodata, in Tarantool's own transactions, of which some are rolled back."""
+        """Writes directly to the space in Tarantool transactions, and rolls some of them back."""
         code = """
             local ending, count = ...
             local keys = {}
@@ -181,7 +181,7 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_answers_are_right_whatever_has_changed_the_rows(cluster, seed):
+def test_results_stay_correct_after_every_kind_of_write(cluster, seed):
     model = Model(cluster, seed)
     model.check()
     for _ in range(25):
@@ -190,7 +190,7 @@ def test_answers_are_right_whatever_has_changed_the_rows(cluster, seed):
         model.check()
     model.check()
     wait_until_copied(cluster, "SELECT id, v, s FROM t", len(model.rows))
-    # Rows from before have the column too.
+    # Existing rows get the new column too.
     cluster[0].sql("ALTER TABLE t ADD COLUMN added INT DEFAULT 3")
     for _ in range(3):
         assert cluster[0].sql("SELECT sum(added) FROM t") == [[3 * len(model.rows)]]
@@ -206,9 +206,9 @@ EMPTY_BY_HAND = """
 """
 
 
-def test_a_space_that_was_emptied_by_hand_is_not_in_the_copy(workshop):
+def test_a_space_truncated_directly_invalidates_the_copy(workshop):
     cluster = workshop.cluster(1).start()
-    # As many as it takes so that those that are put back are not too many writes for a copy.
+    # Enough rows that reinserting 5000 does not count as too many writes to keep the copy.
     fill(cluster, 4 * ROWS)
     wait_until_copied(cluster, TOTALS, 4 * ROWS)
     cluster[0].eval(EMPTY_BY_HAND)
@@ -216,7 +216,7 @@ def test_a_space_that_was_emptied_by_hand_is_not_in_the_copy(workshop):
         assert cluster[0].sql("SELECT count(*), count(v) FROM t") == [[5000, 5000]]
 
 
-def test_a_copy_holds_while_buckets_come_and_go(workshop):
+def test_a_copy_stays_correct_while_buckets_move(workshop):
     rows = 2 * ROWS
     cluster = workshop.cluster(2).start().wait_balanced()
     fill(cluster, rows)
@@ -246,7 +246,7 @@ def test_a_global_table_has_a_copy_on_each_instance_that_reads_it(workshop):
     for asked in cluster:
         wait_until(lambda asked=asked: asked.sql(query) == [[ROWS]], "the rows to arrive")
         wait_until(lambda asked=asked: read_from_copies([asked], query) == ROWS, "the copy of one instance")
-    # By way of Raft, also on the replica, which takes no writes else.
+    # The change arrives through Raft, also on the replica, which accepts no other writes.
     cluster[0].call("crud.update", "t", 5, [["=", "v", 100]])
     for asked in cluster:
         wait_until(lambda asked=asked: asked.sql(query) == [[ROWS + 99]], "the change to arrive")

@@ -1,4 +1,4 @@
-"""What users stored with commit f16df73 opens whole: rows, definitions, sequences, settings; and it can be changed."""
+"""Data stored by commit f16df73 (rows, definitions, sequences, settings) opens intact and can be changed."""
 
 from decimal import Decimal
 
@@ -18,7 +18,7 @@ def cluster(tmp_path_factory):
     with kept.cluster(tmp_path_factory.mktemp("kept")) as cluster:
         cluster.start()
         if TARANTOOL >= (3, 0):
-            # Tarantool's own tables are of 2.6.0, whose definitions later versions do not change.
+            # Tarantool's system spaces have the schema of 2.6.0, on which later versions refuse DDL.
             for replicaset in cluster[0].status()["replicasets"]:
                 cluster.by_name(replicaset["master"]).eval("return box.schema.upgrade()")
         yield cluster
@@ -30,7 +30,7 @@ def refusal(cluster, statement):
     return refused.value.args[0]
 
 
-def test_topology_and_settings_are_as_they_were(cluster):
+def test_topology_and_settings_are_preserved(cluster):
     cluster.wait_in_sync()
     status = cluster[0].status()
     assert status["cluster"] == "kept"
@@ -42,7 +42,7 @@ def test_topology_and_settings_are_as_they_were(cluster):
 
 
 @pytest.mark.parametrize("table", TABLES)
-def test_rows_of_every_type_are_as_they_were(cluster, table):
+def test_rows_of_every_type_are_preserved(cluster, table):
     wanted = {values[0]: values for values in map(kept.row, range(ROWS))}
     if table == "every_type":
         wanted[5][12] = "changed"
@@ -68,7 +68,7 @@ def test_indexes_find_their_rows(cluster, table, index, column):
     assert [values[0] for values in found] == [17]
 
 
-def test_defaults_views_and_altered_tables_are_as_they_were(cluster):
+def test_defaults_views_and_altered_tables_are_preserved(cluster):
     sql = cluster[1].sql
     counted = (
         "SELECT count(*), sum(price), count(DISTINCT id), count(DISTINCT number), count(DISTINCT token) FROM orders"
@@ -102,11 +102,11 @@ def test_defaults_views_and_altered_tables_are_as_they_were(cluster):
         ("DROP VIEW dear", 20113),
     ],
 )
-def test_constraints_hold(cluster, statement, code):
+def test_constraints_are_still_enforced(cluster, statement, code):
     assert refusal(cluster, statement) == code
 
 
-def test_sequences_go_on_behind_their_last_numbers(cluster):
+def test_sequences_continue_after_their_last_values(cluster):
     ids = {values[0] for values in cluster[0].sql("SELECT id FROM orders")}
     numbers = {values[0] for values in cluster[0].sql("SELECT number FROM orders")}
     for at, instance in enumerate(cluster):

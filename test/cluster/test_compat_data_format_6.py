@@ -1,6 +1,6 @@
-"""What users stored with commit 684f1fe opens whole, and the cluster goes on from there.
+"""Data stored by commit 684f1fe opens intact, and the cluster keeps working with it.
 
-The tests share one cluster and run in this order: those that only read come first.
+The tests share one cluster and run in file order; the read-only tests come first.
 """
 
 import datetime
@@ -19,7 +19,7 @@ from programs import refusal
 def db(tmp_path_factory):
     with kept.database(tmp_path_factory.mktemp("kept")) as db:
         if TARANTOOL >= (2, 11):
-            # Tarantool's own tables are of 2.6.0, whose definitions later versions do not change.
+            # Tarantool's system spaces have the schema of 2.6.0, on which later versions refuse DDL.
             for replicaset in db.call("picodata.status")["replicasets"]:
                 db.cluster.by_name(replicaset["master"]).eval("return box.schema.upgrade()")
         yield db
@@ -51,11 +51,11 @@ def utc(seconds):
 
 
 def anniversaries(first, until_s):
-    """How often the day and time of `first` have come from then on."""
+    """Counts the yearly occurrences of the date and time of `first`, from `first` up to `until_s`."""
     return sum(first.replace(year=year).timestamp() <= until_s for year in range(first.year, utc(until_s).year + 1))
 
 
-def test_tiers_rules_and_settings_are_as_they_were(db):
+def test_tiers_rules_and_settings_are_preserved(db):
     status = db.call("picodata.status")
     assert (status["cluster"], status["format"] >= 6) == ("kept", True), "cluster and format"
     assert status.get("differs") or [] == [], "what differs from the catalog"
@@ -104,7 +104,7 @@ def test_tiers_rules_and_settings_are_as_they_were(db):
     )
 
 
-def test_tables_and_comments_are_as_they_were(db):
+def test_tables_and_comments_are_preserved(db):
     for table, wanted in kept.plain_rows().items():
         assert_rows(db, f"SELECT * FROM {table}", wanted)
     for table, key in (
@@ -156,7 +156,7 @@ def test_tables_and_comments_are_as_they_were(db):
     )
 
 
-def test_users_and_rights_are_as_they_were(db):
+def test_users_and_privileges_are_preserved(db):
     for user, password in kept.PASSWORDS.items():
         assert [db.logs_in(user, password) for _ in kept.NAMES] == [True] * 4, f"{user} logs in"
     for user, password in (
@@ -233,7 +233,7 @@ def test_users_and_rights_are_as_they_were(db):
     refusal("ACCESS_DENIED", db.sql, "DELETE FROM customers WHERE id = -1", user="app")
 
 
-def test_routines_are_as_they_were(db):
+def test_routines_are_preserved(db):
     assert_rows(
         db,
         "SELECT name, kind, language, is_security_definer FROM _pico_routine",
@@ -262,7 +262,7 @@ def test_routines_are_as_they_were(db):
     refusal("NO_SUCH_FUNCTION", db.sql, "CALL put_in(1, 1)")
 
 
-def test_roles_are_as_they_were(db):
+def test_roles_are_preserved(db):
     wait_for(
         lambda: db.sql("SELECT name, version, previous_version, state FROM _pico_role ORDER BY name"),
         [["mailer", "1.0.0", None, "healthy"], ["shop", "1.1.0", "1.0.0", "healthy"]],
@@ -306,7 +306,7 @@ def test_roles_are_as_they_were(db):
     assert db.sql("SELECT * FROM left_behind") == [], "the table of a dropped role"
 
 
-def test_tasks_and_queues_are_as_they_were(db):
+def test_tasks_and_queues_are_preserved(db):
     assert_rows(
         db,
         "SELECT idempotency_key, id, state FROM _pico_task WHERE idempotency_key NOT LIKE '%@%'"
@@ -369,7 +369,7 @@ def test_tasks_and_queues_are_as_they_were(db):
     )
 
 
-def test_schedules_go_on_and_fire_each_period_once(db):
+def test_schedules_continue_and_fire_once_per_period(db):
     first, new_year = (utc(db.made["yearly"]), utc(db.made["time"]))
     new_year = datetime.datetime(new_year.year + 1, 1, 1, tzinfo=datetime.UTC)
     assert_rows(
@@ -439,7 +439,7 @@ def test_users_can_write_and_change_the_schema(db):
         ], f"another conversion of {table}"
 
 
-def test_a_paused_move_goes_on(db):
+def test_a_paused_relocation_resumes(db):
     db.call("picodata.balance", "on", user="operator")
     wait_for(lambda: db.rows_by_tier("on_its_way"), [0, ROWS], "the paused move ends")
     wait_for(lambda: [w for w in db.call("picodata.status")["work"] if "on_its_way" in w["name"]], [], "its clean-up")
@@ -449,7 +449,7 @@ def test_a_paused_move_goes_on(db):
     assert db.call("picodata.switchover", "eu_1", user="operator") in ("i3", "i4"), "a switchover"
 
 
-def test_tasks_go_on_and_take_effect_once(db):
+def test_tasks_resume_and_take_effect_once(db):
     for name in ("done", "far", "far in eu", "far without a key", "cancelled"):
         again = db.task("submit", kept.task_of(name), user=kept.TASKS[name][0])
         assert fields(again, "id", "state") == [db.made["ids"][name], kept.TASKS[name][2]], (

@@ -1,5 +1,5 @@
-"""Each option of the surface files is taken by every function that had it, answers keep their fields, and a role can
-use every part that roles had."""
+"""Every option in the surface files is still accepted, results keep their fields, and every feature of roles still
+works."""
 
 import itertools
 import re
@@ -50,12 +50,13 @@ def options_of(function):
 
 
 def each_option(function, values, given=()):
-    """A map for each option of a function. An option that is `given` has been tried by the caller."""
+    """Checks that all options of a function are covered, and returns an options map for each of `values`. The caller
+    tests the options in `given` itself."""
     assert set(options_of(function)) == {*values, *given}, function
     return [value if " " in option else {option: value} for option, value in values.items()]
 
 
-def test_every_function_with_options_is_tried():
+def test_every_function_with_options_is_covered():
     tried = """
         sql create_table drop_table create_index balance set_weight expel schedule.set role.deploy role.call
         role.configure role.rollback role.drop task.run task.submit task.claim task.fail task.finish task.get task.wait
@@ -66,7 +67,7 @@ def test_every_function_with_options_is_tried():
 
 
 def crud_arguments(function):
-    """The arguments between the table and the options."""
+    """Returns the arguments that go between the table name and the options."""
     key = next(KEYS)
     row = {"id": key, "n": 0} if "_object" in function else [key, 0]
     if function.startswith(("insert", "replace")):
@@ -76,7 +77,7 @@ def crud_arguments(function):
     return {"get": [key], "delete": [key], "update": [key, ADD], "len": [], "truncate": []}.get(function, [None])
 
 
-def test_every_option_of_crud_on_every_function(one):
+def test_every_crud_function_accepts_its_options(one):
     functions = {found[1] for name in names("function") if (found := re.match(r"picodata\.crud\.(\w+).*opts", name))}
     tried = set()
     for functions_with_it, option in SURFACE["function option"]:
@@ -87,7 +88,7 @@ def test_every_option_of_crud_on_every_function(one):
     assert tried == set(CRUD_VALUES)
 
 
-def test_options_of_sql_and_tables(one):
+def test_sql_and_table_functions_accept_their_options(one):
     for options in each_option("picodata.sql", {"timeout": 5, "rows_max": 100, "memory_max_mb": 64}):
         one.call("sql", "SELECT 1", [], options)
     columns = [{"name": "a", "type": "integer"}, {"name": "b", "type": "text", "nullable": True}, ["c", "integer"]]
@@ -104,7 +105,7 @@ def test_options_of_sql_and_tables(one):
     one.call("create_table", {"name": "made_too", "format": formatted, "primary_key": ["a"], "distribution": "global"})
 
 
-def test_options_of_placement(cluster, one):
+def test_placement_functions_accept_their_options(cluster, one):
     each_option("picodata.balance", {}, ["speed 'off'", "speed in MiB a second", "speed 'on'", "dry_run"])
     for speed in ("off", 10, "on"):
         one.call("balance", speed, {"dry_run": True})
@@ -121,13 +122,14 @@ def test_options_of_placement(cluster, one):
     assert one.state_of(cluster[1]) == "Online"
 
 
-def test_recover_knows_its_options(one):
-    """test_majority_lost.py carries it out. Here nothing is lost, so it is refused: but not for an option."""
+def test_recover_accepts_its_options(one):
+    """test_majority_lost.py runs a real recovery. Here the call fails for the unknown instance, not for an
+    option."""
     each_option("picodata.recover", {}, ["lost", "confirm"])
     assert "nobody" in refusal("NO_SUCH_INSTANCE", one.call, "recover", {"lost": ["nobody"], "confirm": "x"})
 
 
-def test_options_of_roles(one, tmp_path):
+def test_role_functions_accept_their_options(one, tmp_path):
     folder = "a folder on the machine of the instance"
     values = {"config": {"size": 1}, "settle": 0, "timeout": 30, "draft": True}
     schema = {"size": {"type": "integer", "default": 0}}
@@ -150,7 +152,7 @@ def test_options_of_roles(one, tmp_path):
     assert one.connection.call("shop.echo", [1])[0] == one.call("call", "t", 1, "read", "shop.echo", [1]) == [1]
 
 
-def test_options_of_tasks(one):
+def test_task_functions_accept_their_options(one):
     values = {
         **TASK_VALUES,
         "task = a procedure": {"task": "nothing", "args": []},
@@ -171,7 +173,7 @@ def test_options_of_tasks(one):
         one.call("task.set_queue", "tried", options)
 
 
-def claimed(one):
+def claim_task(one):
     claim = {"queue": "outside", "max": 1, "wait": 30, "lease": 60, "worker": "w"}
     each_option("picodata.task.claim", claim)
     one.call("task.submit", {**TASK, "task": "shop.outside", "idempotency_key": str(next(KEYS))})
@@ -179,17 +181,17 @@ def claimed(one):
     return task
 
 
-def test_options_of_outside_workers(one):
+def test_external_worker_functions_accept_their_options(one):
     for options in each_option("picodata.task.fail", {"retry_after": 3600, "give_up": True}):
-        one.call("task.fail", claimed(one)["token"], "no luck", options)
+        one.call("task.fail", claim_task(one)["token"], "no luck", options)
     statements = {"sql": ["DELETE FROM t WHERE id = 1", ["DELETE FROM t WHERE id = ?", [1]]]}
     [options] = each_option("picodata.task.finish", {"sql = {text or {text,params},...}": statements})
-    token = claimed(one)["token"]
+    token = claim_task(one)["token"]
     one.call("task.extend", token, 60)
     assert one.call("task.finish", token, 1, options)["state"] == "done"
 
 
-def test_options_of_schedules(one):
+def test_schedules_accept_their_options(one):
     values = {name: TASK_VALUES[name] for name in (*TASK, "expires", "queue", "attempts", "timeout", "priority")}
     values |= {"semantics": "at_most_once", "cron": "0 0 1 1 *", "zone": "Asia/Tokyo", "overlap": True}
     given = ["every", "missed = last or all or none"]
@@ -200,7 +202,7 @@ def test_options_of_schedules(one):
     one.call("schedule.drop", "tried")
 
 
-# Fields that only a failure, a move or a wait gives. The tests of those states read them.
+# Fields that are present only during a failure, a move or a wait. The tests of those states check them.
 CONDITIONAL = """
     queries:instances[].error sql:warnings role.status:next_version role.status:migrating role.status:instances[].step
     role.status:instances[].error
@@ -208,7 +210,7 @@ CONDITIONAL = """
 
 
 def lacks(value, path):
-    """Whether an answer has no such field. An empty list has all."""
+    """Whether a result lacks the field at `path`. An empty list counts as having every field."""
     for part in path.split("."):
         name = part.removesuffix("[]")
         if name and name not in value:
@@ -221,13 +223,13 @@ def lacks(value, path):
     return False
 
 
-def test_fields_of_answers(one, tmp_path):
+def test_results_keep_their_fields(one, tmp_path):
     deploy(one, "failing")
     deploy(one, "failing", version="2")
     refusal("ROLE_FAILED", deploy, one, "failing", "function role.start() error('no') end", version="3")
     done = one.call("task.run", {**TASK, "idempotency_key": "fields"})
     late = one.call("task.submit", {**TASK, "delay": 3600})
-    task = claimed(one)
+    task = claim_task(one)
     running = one.call("task.get", task["id"])
     one.call("task.fail", task["token"], "no luck", {"give_up": True})
     ended = one.call("task.get", task["id"]) | one.call("task.get", done["id"])
@@ -290,7 +292,7 @@ FILES = {
 }
 
 
-def test_a_role_with_every_part(one):
+def test_a_role_can_use_every_role_feature(one):
     manifest = {"description": "d", "needs": ["shop"], "timeout": 10, "config": CONFIG}
     manifest["schedules"] = {"yearly": {"task": "whole.plain", "args": [[]], "cron": "0 0 1 1 *"}}
     everywhere = {"copies": 1, "tier": "default", "failure_domain": {}, "labels": {}}

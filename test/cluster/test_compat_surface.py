@@ -1,6 +1,6 @@
-"""Whatever users could write with commits f16df73 and 684f1fe they can write today: each line of their surface files.
+"""Everything that the surface files list for commits f16df73 and 684f1fe still works.
 
-`test_compat_options.py` tries the options and the parts of roles, and `test_compat_types.py` the types of results.
+`test_compat_options.py` covers options and role features, and `test_compat_types.py` the types of results.
 """
 
 import json
@@ -14,11 +14,11 @@ from surface import FILES, FOLDER, SURFACE, lines_of, names
 from tarantool.error import DatabaseError, Error
 
 NO_SUCH_FUNCTION = 20104
-# Tarantool's own codes of a function that is not there, or whose library has no such symbol.
+# Tarantool's error codes for an undefined function and for a symbol missing from its library.
 TARANTOOL_MISSING = {33, 99}
-# Names that answered by accident at f16df73: the parts that plans are made of, and functions of the engine that need
+# Functions that were callable by accident at f16df73: internal functions of plans, and DataFusion functions that need
 # files, unions or the metadata that marks our own types.
-INSIDE = """
+INTERNAL_FUNCTIONS = """
     array_agg_over as_written concatenate date_add_days date_at_time date_days_between decimal_divide file_row_index
     float_add float_divide float_multiply float_subtract input_file_name integer_add integer_multiply integer_subtract
     interval_length interval_multiply json_part json_part_text like_pattern only_row similar_pattern sorted_list
@@ -36,7 +36,7 @@ def one(shared_workshop):
 
 
 def code_of(function, *args):
-    """The code with which a call is refused, None when it returns a value."""
+    """Returns the error code of a call, or None if it succeeds."""
     try:
         function(*args)
     except DatabaseError as error:
@@ -44,7 +44,7 @@ def code_of(function, *args):
     return None
 
 
-def test_every_kind_of_line_is_looked_at():
+def test_every_kind_of_surface_line_is_covered():
     looked_at = {
         "function", "start option", "setting", "function option", "crud operation", "crud condition", "answer field",
         "command line", "environment", "prompt command", "file in data_dir", "make", "make variable", "error",
@@ -54,7 +54,7 @@ def test_every_kind_of_line_is_looked_at():
     assert set(SURFACE) == looked_at
 
 
-def test_functions(one):
+def test_functions_still_exist(one):
     for name, notes in SURFACE["function"]:
         if name.startswith("ROLE."):
             continue  # test_compat_options.py has a role.
@@ -64,7 +64,7 @@ def test_functions(one):
             assert code_of(one.call, path, None) not in TARANTOOL_MISSING, name
 
 
-def test_start_options_and_settings(one):
+def test_start_options_and_settings_still_exist(one):
     options = {option["name"] for option in one.call("options")}
     assert set(names("start option")) <= options
     settings = {setting["name"] for setting in one.call("settings")}
@@ -75,7 +75,7 @@ def test_start_options_and_settings(one):
         one.call("set_setting", name, None)
 
 
-def test_crud_operations_and_conditions(one):
+def test_crud_operations_and_conditions_still_work(one):
     one.sql("INSERT INTO t VALUES (5, 'abc', 12)")
     values = {"=": 12, "+": 1, "-": 1, "&": 15, "|": 1, "^": 1}
     for operation in names("crud operation"):
@@ -85,7 +85,7 @@ def test_crud_operations_and_conditions(one):
         assert one.call("crud.count", "t", [[condition, "id", 2]]) >= 1, condition
 
 
-def test_commands_of_the_command_line(one):
+def test_cli_commands_and_flags_still_exist(one):
     program = ROOT / "lua/bin/picodata"
     shown = subprocess.run([program, "help"], env=environment(), capture_output=True, text=True, timeout=60).stdout
     for name in names("command line"):
@@ -100,14 +100,14 @@ def test_commands_of_the_command_line(one):
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_files_of_the_data_folder(one):
+def test_data_folder_files_keep_their_names(one):
     files = {path.name for path in (one.folder / "data").iterdir()}
     for name in names("file in data_dir"):
         if name.startswith("picodata."):
             assert name in files or name == "picodata.followed"
 
 
-def test_make_targets_and_variables():
+def test_make_targets_and_variables_still_exist():
     shown = subprocess.run(["make", "-s", "help"], cwd=ROOT, capture_output=True, text=True, timeout=60).stdout
     targets = {line.split()[1] for line in shown.splitlines() if line.strip()}
     assert set(names("make")) <= targets
@@ -116,7 +116,7 @@ def test_make_targets_and_variables():
         assert f"$({name})" in makefile, name
 
 
-def test_error_codes():
+def test_error_codes_keep_their_names_and_retry_classes():
     page = (ROOT / "docs/errors.md").read_text()
     codes = dict(re.findall(r"^\| (\d+) \| `(\w+)`", page, re.MULTILINE))
     retried = dict(re.findall(r"^\| (\d+) \| `\w+` \| (\w+)", page, re.MULTILINE))
@@ -134,7 +134,7 @@ def test_columns_of_system_tables_keep_their_order_and_types(one):
         assert today[: len(columns)] == columns, table
 
 
-def test_privilege_roles(one):
+def test_predefined_privilege_roles_still_exist(one):
     assert set(names("privilege role")) <= {name for [name] in one.sql("SELECT name FROM _pico_user")}
 
 
@@ -144,7 +144,7 @@ def test_states_of_tasks_and_roles_are_documented():
         assert [state for state in names(kind) if f"`{state}`" not in text] == []
 
 
-def test_events_of_the_audit(workshop):
+def test_audit_events_keep_their_fields(workshop):
     instance = workshop.cluster(1, audit="audit.jsonl").start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     instance.sql("CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1'")
@@ -163,7 +163,7 @@ def test_events_of_the_audit(workshop):
         assert set(fields.split(", ")) <= found[event], event
 
 
-def test_sql_types(one):
+def test_sql_types_are_still_accepted(one):
     in_results = {"char": "text", "varchar": "text", "unsigned": "bigint"}
     for at, (spelled, notes) in enumerate(SURFACE["sql type"]):
         spelled = re.sub(r"\((\d+)\.\.\d+\)", r"(\1)", spelled).replace("(n)", "(5)")
@@ -176,7 +176,7 @@ def test_sql_types(one):
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_sql_statements(workshop, file):
+def test_sql_statements_are_still_accepted(workshop, file):
     """The `.sql` file beside a surface file has statements for each of its lines of the kind `sql`."""
     cluster = workshop.cluster(1).start()
     instance = cluster[0]
@@ -202,8 +202,8 @@ def test_sql_statements(workshop, file):
     assert not refused
 
 
-def test_sql_features():
-    """None that docs/conformance.md had is gone or less than it was."""
+def test_no_sql_feature_has_lost_support():
+    """Compares docs/conformance.md with its state in the surface files."""
     page = (ROOT / "docs/conformance.md").read_text()
     today = {
         (id, title): state for id, title, state in re.findall(r"^\| ([\w-]+) \| (.*?) \| (\w+) \|", page, re.MULTILINE)
@@ -215,7 +215,7 @@ def test_sql_features():
         assert found and max(map(order.index, found)) >= order.index(state), (id, title)
 
 
-def test_sql_functions(one):
+def test_sql_functions_still_exist(one):
     missing = []
     calls = names("sql function") + [f"{name} OVER ()" for name in names("sql window function")]
     for call in calls:
@@ -223,4 +223,4 @@ def test_sql_functions(one):
         shapes = (call.replace("()", f"({arguments})", 1) for arguments in ("", "1", "1, 1"))
         if all(code_of(one.sql, f"SELECT {shape}") == NO_SUCH_FUNCTION for shape in shapes):
             missing.append(call)
-    assert set(missing) == {f"{name}()" for name in INSIDE.split()}
+    assert set(missing) == {f"{name}()" for name in INTERNAL_FUNCTIONS.split()}

@@ -1,11 +1,12 @@
-"""Functions, operators and casts take the types that they took at commit 684f1fe, and their results have the same."""
+"""Functions, operators and casts have the same argument and result types as at commit 684f1fe."""
 
 import result_types
 from tarantool.error import DatabaseError
 
 
 def changes(instance, wanted):
-    """The expressions that are refused or have another type. One query asks for all, unless it is refused."""
+    """Returns the expressions that now fail or have another type. Tries them all in one query, then singly if that
+    fails."""
     try:
         found = result_types.types_of(instance, wanted)
     except DatabaseError as error:

@@ -1,4 +1,4 @@
-"""The conformance page says what the SQL tests say."""
+"""docs/conformance.md matches the SQL tests."""
 
 import conformance
 

@@ -1,4 +1,4 @@
-"""Values and requests in the forms that connectors send, and results in forms that all of them read."""
+"""Requests are accepted in the forms that connectors send, and results use forms that every connector can read."""
 
 from decimal import Decimal
 
@@ -27,7 +27,7 @@ def code_of(function, *args):
     return refused.value.args[0]
 
 
-def test_execute_answers_every_kind_of_statement(one):
+def test_execute_supports_every_kind_of_statement(one):
     def execute(text):
         [answer] = one.eval(EXECUTE, msgpack.packb({SQL_TEXT: text}).hex())
         return msgpack.unpackb(bytes.fromhex(answer), strict_map_key=False)
@@ -65,7 +65,7 @@ def test_a_datetime_is_a_timestamp_with_time_zone(one):
     ("text", "stored"),
     [(r"D:\new", rb"D:\new"), (r"\xyz", rb"\xyz"), ("end\\", b"end\\"), (r"\x6162", b"ab"), (r"\\\141", rb"\a")],
 )
-def test_a_text_for_bytes_is_unescaped_only_if_all_its_escapes_are_valid(one, text, stored):
+def test_a_string_bound_to_varbinary_is_unescaped_only_if_all_escapes_are_valid(one, text, stored):
     one.sql("CREATE TABLE IF NOT EXISTS blobs (id INT PRIMARY KEY, content VARBINARY)")
     one.sql("INSERT INTO blobs VALUES (1, ?) ON CONFLICT DO REPLACE", text)
     one.sql("INSERT INTO blobs SELECT 2, ? ON CONFLICT DO REPLACE", text)
@@ -73,7 +73,7 @@ def test_a_text_for_bytes_is_unescaped_only_if_all_its_escapes_are_valid(one, te
     assert one.sql("SELECT CAST(? AS VARBINARY)", text) == [[stored]]
 
 
-def test_decimals_in_results_have_a_digit_for_each_place(one):
+def test_decimals_in_results_are_zero_padded_to_their_scale(one):
     """npm's tarantool-driver puts the point before the last digits, and adds no zeros if there are too few."""
     one.sql("CREATE TABLE rates (id INT PRIMARY KEY, rate DECIMAL(38,4))")
     one.sql("INSERT INTO rates VALUES (1, 0.0005)")
@@ -106,7 +106,7 @@ def test_decimals_in_results_have_a_digit_for_each_place(one):
     ]
 
 
-def test_crud_reads_texts_as_numbers_and_booleans(one):
+def test_crud_converts_strings_to_numbers_and_booleans(one):
     one.sql("CREATE TABLE typed (id INT PRIMARY KEY, n INT, x DOUBLE, price DECIMAL(6,2), flag BOOLEAN)")
     one.call("crud.insert", "typed", ["1", "4", "0.5", "1.25", "true"])
     added = [["+", "n", "1"], ["-", "x", "0.25"], ["+", "price", "0.5"], ["=", "flag", "f"]]
@@ -117,6 +117,6 @@ def test_crud_reads_texts_as_numbers_and_booleans(one):
         assert code_of(one.call, "crud.update", "typed", 1, [operation]) == WRONG_TYPE, operation
 
 
-def test_crud_says_that_a_system_table_is_one(one):
+def test_crud_refuses_writes_to_a_system_table(one):
     with pytest.raises(DatabaseError, match="is a system table"):
         one.call("crud.insert", "_pico_table", [1])

@@ -1,4 +1,4 @@
-"""Columns change their types beside readers and writers, and through faults."""
+"""Changing a column's type under concurrent reads and writes, and through faults."""
 
 import concurrent.futures
 import itertools
@@ -19,7 +19,7 @@ def fill(instance, table, kind=""):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_no_write_is_lost_and_no_read_is_wrong(cluster, kind):
+def test_a_type_change_loses_no_write_and_corrupts_no_read(cluster, kind):
     admin, table = cluster[0], f"on_{kind}"
     fill(admin, table, KINDS[kind])
 
@@ -60,7 +60,7 @@ def test_no_write_is_lost_and_no_read_is_wrong(cluster, kind):
     cluster.wait_one_schema()
 
 
-def test_a_user_changes_together_only_what_is_its_own(cluster):
+def test_a_ddl_batch_checks_privileges_for_every_statement(cluster):
     admin = cluster[0]
     admin.sql("CREATE TABLE theirs (id INT PRIMARY KEY)")
     admin.sql("CREATE USER maker PASSWORD 'a good password'")
@@ -74,7 +74,7 @@ def test_a_user_changes_together_only_what_is_its_own(cluster):
     assert maker.call("picodata.sql", ("SELECT * FROM shown",))[0]["rows"] == []
 
 
-def test_several_that_migrate_at_once_all_succeed(cluster):
+def test_concurrent_ddl_batches_all_succeed(cluster):
     cluster[0].sql("CREATE TABLE raced (id INT PRIMARY KEY)")
 
     def migrate(n):
@@ -103,7 +103,7 @@ def test_the_next_master_finishes_a_conversion(workshop, tmp_path):
     assert other.sql("SELECT count(*) FROM kept WHERE v = id::text") == [[ROWS]]
 
 
-def test_rows_that_move_are_converted_too(workshop):
+def test_rows_in_moving_buckets_are_converted_too(workshop):
     cluster = workshop.cluster(2).start().wait_balanced()
     admin = cluster[0]
     fill(admin, "moved")
@@ -113,8 +113,8 @@ def test_rows_that_move_are_converted_too(workshop):
         assert admin.sql("SELECT count(*) FROM moved WHERE v = id + ?", times) == [[ROWS]]
 
 
-def test_an_instance_that_was_away_gets_the_same_global_rows(workshop):
-    """It hears of the rows before it has their space, and writes each by the definition that it was committed under."""
+def test_an_instance_that_was_offline_gets_the_converted_global_rows(workshop):
+    """It receives the rows before their space exists, and writes each under the definition it was committed with."""
     cluster = workshop.pairs()
     _, master, away, _ = cluster.pick()
     away.kill()

@@ -1,4 +1,4 @@
-"""What a newcomer takes from its master: a snapshot as a file, in parts, and nothing that is the master's own."""
+"""A joining instance copies its master's snapshot file in chunks, without the master's instance-local state."""
 
 import os
 import threading
@@ -8,12 +8,12 @@ import pytest
 import tarantool
 from harness import wait_until
 
-# Rows of bytes that can not be compressed, so that the snapshot has several parts.
+# Incompressible rows, so that the snapshot takes several chunks.
 ROWS, ROW_BYTES = 60, 100_000
 
 
 class Writer(threading.Thread):
-    """Inserts rows until it is told to end."""
+    """Inserts rows until `done` is set."""
 
     def __init__(self, instance):
         super().__init__(daemon=True)
@@ -27,7 +27,7 @@ class Writer(threading.Thread):
             key += 1
 
 
-def test_a_newcomer_has_all_rows_and_nothing_that_is_its_masters_own(workshop):
+def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(workshop):
     cluster = workshop.cluster(1, replication_factor=2).start()
     master = cluster[0]
     master.sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
@@ -52,7 +52,7 @@ def test_a_newcomer_has_all_rows_and_nothing_that_is_its_masters_own(workshop):
     uuids = [i.eval("return box.info.uuid")[0] for i in cluster]
     assert uuids[0] != uuids[1]
     assert sorted(row[1] for row in replica.eval("return box.space._cluster:select()")[0]) == sorted(uuids)
-    # It is a member of its own: it comes back from what it has.
+    # After a restart the replica recovers from its own files and does not copy again.
     replica.kill()
     replica.start()
     cluster.wait_whole()
@@ -72,13 +72,13 @@ def test_a_newcomer_has_all_rows_and_nothing_that_is_its_masters_own(workshop):
         "../0/1.run",
     ],
 )
-def test_no_other_file_is_read(cluster, name):
+def test_copy_read_refuses_files_other_than_snapshots(cluster, name):
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         cluster[0].call("peer.copy_read", name, 0)
     assert "is not the name of a snapshot" in raised.value.args[1]
 
 
-def test_what_is_not_there_is_refused(cluster):
+def test_a_missing_snapshot_or_wrong_master_is_refused(cluster):
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         cluster[0].call("peer.copy_read", "9" * 20 + ".snap", 0)
     assert "can not be read" in raised.value.args[1]
@@ -88,10 +88,10 @@ def test_what_is_not_there_is_refused(cluster):
         assert "is not the master" in raised.value.args[1]
 
 
-def test_an_instance_that_lost_its_data_never_goes_on_with_its_masters_log(workshop):
-    """It keeps its identity, and dies when it has a copy in which Raft's rows are still its master's.
+def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(workshop):
+    """The instance keeps its identity file, and crashes while its copy still holds the master's Raft state.
 
-    Raft counts on its log under its old number: it takes another.
+    Raft relies on the log that belonged to the old Raft id, so the instance must take a new id.
     """
     failpoint = workshop.folder / "failpoint"
     cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
@@ -118,7 +118,7 @@ def test_an_instance_that_lost_its_data_never_goes_on_with_its_masters_log(works
     assert replica.eval("return box.space.t:count()")[0] == ROWS
 
 
-def test_a_founder_that_lost_its_data_joins_the_cluster_that_it_founded(workshop):
+def test_the_bootstrap_instance_rejoins_its_cluster_after_losing_its_data(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     founder, other = cluster[0], cluster[1]
     other.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -135,7 +135,7 @@ def test_a_founder_that_lost_its_data_joins_the_cluster_that_it_founded(workshop
     assert founder.eval("return box.space.t:count()")[0] == ROWS
 
 
-def test_a_newcomer_that_asks_again_is_given_the_same_snapshot(workshop):
+def test_a_retried_copy_reuses_the_same_snapshot(workshop):
     failpoint = workshop.folder / "failpoint"
     cluster = workshop.cluster(1, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     master = cluster[0]
@@ -156,7 +156,7 @@ VINYL_ROWS = 500
 
 
 def make_vinyl_tables(master):
-    """One with rows in several files, and all that a table can be besides."""
+    """Creates four vinyl tables: one with rows in several files, one empty, one truncated and one dropped."""
     for name in ("filled", "empty", "truncated", "dropped"):
         master.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT) USING vinyl")
     master.sql("CREATE INDEX by_v ON filled (v)")
@@ -170,7 +170,7 @@ def make_vinyl_tables(master):
 
 
 def check_vinyl_tables(cluster, instance, count=VINYL_ROWS):
-    """Reads an instance's own rows, by the primary index and by the other one."""
+    """Checks an instance's local rows through the primary and the secondary index."""
     wait_until(lambda: instance.eval("return #box.space.filled:select()")[0] == count, f"all rows on {instance.name}")
     assert instance.eval("return #box.space.filled.index.by_v:select(7)")[0] == VINYL_ROWS // 10
     for name in ("empty", "truncated"):
@@ -179,8 +179,8 @@ def check_vinyl_tables(cluster, instance, count=VINYL_ROWS):
     assert cluster[0].call("crud.get", "filled", 17)["rows"] == [[17, 7]]
 
 
-def test_vinyl_tables_come_with_the_copy(workshop):
-    """Copies to a newcomer, to a member that lost its data, and to a master with rows that no replica acknowledged."""
+def test_vinyl_tables_are_copied(workshop):
+    """Covers a joining instance, a member that lost its data, and a former master with unacknowledged rows."""
     cluster = workshop.cluster(1, replication_factor=3).start()
     master = cluster[0]
     make_vinyl_tables(master)
@@ -193,7 +193,7 @@ def test_vinyl_tables_come_with_the_copy(workshop):
     second.start()
     cluster.wait_whole()
     check_vinyl_tables(cluster, second, VINYL_ROWS + 1)
-    # Its folder has vinyl's files still, under the names that the copy has.
+    # Its folder still has vinyl files with the same names as those in the copy.
     third.kill()
     for file in (third.folder / "data").iterdir():
         if file.suffix in (".snap", ".xlog"):
@@ -206,8 +206,8 @@ def test_vinyl_tables_come_with_the_copy(workshop):
     for replica in (second, third):
         replica.eval("box.cfg{replication = {}}")
     before = master.eval("return box.info.lsn")[0]
-    lonely = "require('fiber').create(function() require('picodata').crud.insert('filled', {-1, 1}) end)"
-    master.eval(lonely)
+    unreplicated_write = "require('fiber').create(function() require('picodata').crud.insert('filled', {-1, 1}) end)"
+    master.eval(unreplicated_write)
     wait_until(lambda: master.eval("return box.info.lsn")[0] > before, "a row that nobody else has")
     master.kill()
     wait_until(lambda: second.replicaset(name)["master"] in (second.name, third.name), "another master")
@@ -219,7 +219,7 @@ def test_vinyl_tables_come_with_the_copy(workshop):
 
 
 def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(workshop):
-    """Tarantool keeps the files of one backup at a time; a newcomer takes its copy when that is over."""
+    """Tarantool allows one backup at a time, so the joining instance copies after that backup ends."""
     cluster = workshop.cluster(1, replication_factor=2).start()
     master = cluster[0]
     make_vinyl_tables(master)
@@ -232,8 +232,8 @@ def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(workshop):
     check_vinyl_tables(cluster, replica)
 
 
-def test_a_member_that_can_not_open_its_copy_ends_when_it_is_asked_to(workshop):
-    """Until then it takes another copy, again and again."""
+def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(workshop):
+    """Until it is stopped, it keeps retrying with a new copy."""
     failpoint = workshop.folder / "failpoint"
     cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
@@ -262,14 +262,14 @@ def test_a_member_that_can_not_open_its_copy_ends_when_it_is_asked_to(workshop):
     cluster.wait_whole().wait_in_sync()
 
 
-def test_an_index_on_vinyl_is_made_while_a_checkpoint_is_written(workshop):
-    """By the master, and by a replica that writes one."""
+def test_a_vinyl_index_can_be_created_during_a_checkpoint(workshop):
+    """Covers a checkpoint on the master and on a replica."""
     cluster = workshop.cluster(2, replication_factor=2).start()
     make_vinyl_tables(cluster[0])
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
     cluster[0].call("crud.insert_many", "t", [[key, os.urandom(ROW_BYTES)] for key in range(ROWS)])
     for number, instance in enumerate(cluster):
-        # Tarantool skips what it would wait for when all rows of vinyl tables are on the disk.
+        # Write a row first: Tarantool skips the wait under test if all vinyl rows are already on disk.
         cluster[0].call("crud.replace", "filled", [number, number])
         cluster.wait_in_sync()
         # 6 MB at 2 MB a second.
@@ -282,7 +282,7 @@ def test_an_index_on_vinyl_is_made_while_a_checkpoint_is_written(workshop):
 
 
 def damage(folder, suffix):
-    """Overwrites the middle of the last of an instance's files of a kind."""
+    """Overwrites the middle of an instance's newest file with this suffix."""
     path = max((folder / "data").glob(f"*{suffix}"))
     content = bytearray(path.read_bytes())
     middle = len(content) // 2
@@ -292,7 +292,7 @@ def damage(folder, suffix):
 
 
 @pytest.mark.parametrize("suffix", [".vylog", ".xlog", ".snap"])
-def test_a_member_whose_storage_is_damaged_takes_a_copy(workshop, suffix):
+def test_a_member_with_damaged_storage_copies_its_master(workshop, suffix):
     cluster = workshop.cluster(2, replication_factor=2).start()
     make_vinyl_tables(cluster[0])
     cluster.wait_in_sync()
@@ -306,7 +306,7 @@ def test_a_member_whose_storage_is_damaged_takes_a_copy(workshop, suffix):
     check_vinyl_tables(cluster, replica)
 
 
-def test_the_only_copy_of_rows_stays_when_it_is_damaged(workshop):
+def test_damaged_storage_is_kept_if_it_is_the_only_copy(workshop):
     instance = workshop.cluster(1).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     instance.sql("INSERT INTO t VALUES (1, 1)")

@@ -1,4 +1,4 @@
-"""`picodata.crud`, `picodata.call` and `picodata.bucket_id`, asked of every instance over IPROTO."""
+"""`picodata.crud`, `picodata.call` and `picodata.bucket_id`, called on every instance over IPROTO."""
 
 import itertools
 from decimal import Decimal
@@ -25,7 +25,7 @@ def table(cluster, request):
 
 
 def rows(instance, function, *args):
-    """The rows of a result."""
+    """Calls a function and returns the rows of its result."""
     return instance.call(function, *args)["rows"]
 
 
@@ -35,7 +35,7 @@ def error_of(action, *args):
     return raised.value.args[0], raised.value.args[1]
 
 
-def test_every_instance_reads_what_any_wrote(cluster, table):
+def test_a_row_written_through_one_instance_is_read_through_all(cluster, table):
     for i, instance in enumerate(cluster):
         instance.call("crud.insert", table, [i, f"name {i}", i * 10])
     for instance in cluster:
@@ -44,7 +44,7 @@ def test_every_instance_reads_what_any_wrote(cluster, table):
         assert rows(instance, "crud.get", table, 99) == []
 
 
-def test_insert_refuses_a_key_that_is_there(cluster, table):
+def test_insert_refuses_a_duplicate_key(cluster, table):
     cluster[0].call("crud.insert", table, [1, "a", 1])
     for instance in cluster:
         code, message = error_of(instance.call, "crud.insert", table, [1, "b", 2])
@@ -52,7 +52,7 @@ def test_insert_refuses_a_key_that_is_there(cluster, table):
     assert rows(cluster[0], "crud.get", table, 1) == [[1, "a", 1]]
 
 
-def test_replace_update_upsert_delete(cluster, table):
+def test_replace_update_upsert_and_delete_change_rows(cluster, table):
     a, b, c, d = cluster
     a.call("crud.replace", table, [1, "a", 1])
     b.call("crud.replace", table, [1, "b", 2])
@@ -78,7 +78,7 @@ def test_a_result_names_its_columns(cluster, table):
     assert cluster[2].call("crud.replace", table, [1, "b", 1], {"noreturn": True}) is None
 
 
-def test_many_rows(cluster, table):
+def test_batch_functions_write_all_rows(cluster, table):
     many = [[i, f"n{i % 7}", i] for i in range(1000)]
     assert rows(cluster[0], "crud.insert_many", table, many) == many
     for instance in cluster:
@@ -92,7 +92,7 @@ def test_many_rows(cluster, table):
     assert rows(cluster[0], "crud.get", table, 5000) == [[5000, "ups", 0]]
 
 
-def test_many_rows_that_fail_are_named_and_the_others_written(cluster, table):
+def test_a_batch_reports_failed_rows_and_writes_the_others(cluster, table):
     cluster[0].call("crud.insert", table, [2, "there", 0])
     many = [[i, "new", i] for i in range(1, 101)]
     code, message = error_of(cluster[1].call, "crud.insert_many", table, many)
@@ -123,7 +123,7 @@ def test_select_orders_and_limits(cluster, table):
         assert rows(instance, "crud.max", table)[0][0] == 199
 
 
-def test_an_index_orders_and_pages(cluster, table):
+def test_select_by_a_secondary_index_orders_and_paginates(cluster, table):
     cluster[0].call("create_index", table, {"name": f"{table}_stock", "columns": ["stock"]})
     cluster[0].call("crud.insert_many", table, [[i, "x", i % 5] for i in range(100)])
     for instance in cluster:
@@ -141,7 +141,7 @@ def test_an_index_orders_and_pages(cluster, table):
         assert rows(instance, "crud.max", table, f"{table}_stock", {"fields": ["stock"]}) == [[4]]
 
 
-def test_what_is_searched_for_is_not_rounded(cluster):
+def test_search_values_are_not_rounded_to_the_column_type(cluster):
     a, b, c, d = cluster
     a.sql("CREATE TABLE price (id INT PRIMARY KEY, eur DECIMAL(10, 2))")
     a.sql("CREATE INDEX price_eur ON price (eur)")
@@ -161,12 +161,12 @@ def test_what_is_searched_for_is_not_rounded(cluster):
     ]:
         assert [row[0] for row in rows(d, "crud.select", "price", conditions)] == ids, conditions
         assert d.call("crud.count", "price", conditions) == len(ids), conditions
-    # A value that is written is rounded.
+    # A written value, however, is rounded.
     assert rows(a, "crud.insert", "price", [6.4, 1.006]) == [[6, Decimal("1.01")]]
     assert error_of(a.call, "bucket_id", "price", 4.6)[0] == VALUE_OUT_OF_RANGE
 
 
-def test_what_tarantool_crud_takes_is_taken(cluster):
+def test_arguments_accepted_by_tarantool_crud_are_accepted(cluster):
     a, b, c, d = cluster
     a.sql("CREATE TABLE taken (id INT PRIMARY KEY, name TEXT, data JSON)")
     a.sql("CREATE INDEX taken_name ON taken (name)")
@@ -174,7 +174,7 @@ def test_what_tarantool_crud_takes_is_taken(cluster):
     options = {"skip_nullability_check_on_flatten": True}
     a.call("crud.insert_object", "taken", {"id": 2, "data": [1.5, "b"]}, options)
     find = "return require('picodata').crud.select('taken', {{'==', 'name', %s}}).rows"
-    # Lua leaves a nil out, and without a value there is nothing to meet.
+    # Lua drops a nil, and a condition without a value matches every row.
     assert [row[0] for row in b.eval(find % "nil")[0]] == [2, 1]
     assert [row[0] for row in b.eval(find % "box.NULL")[0]] == [2]
     assert rows(c, "crud.max", "taken", 0)[0][0] == 2
@@ -186,7 +186,7 @@ def test_what_tarantool_crud_takes_is_taken(cluster):
     assert d.call("crud.count", "taken", None, {"bucket_id": 1}) == 2
 
 
-def test_rows_of_some_columns_can_be_continued(cluster, table):
+def test_pagination_works_with_the_fields_option(cluster, table):
     cluster[0].call("crud.insert_many", table, [[i, f"n{i % 7}", i % 3] for i in range(60)])
     cluster[0].call("create_index", table, {"name": f"{table}_stock", "columns": ["stock"]})
     for instance in cluster:
@@ -200,7 +200,7 @@ def test_rows_of_some_columns_can_be_continued(cluster, table):
         assert code == 20002 and '"id"' in message
 
 
-def test_rows_that_failed_can_be_part_of_the_result(cluster, table):
+def test_return_errors_puts_failed_rows_in_the_result(cluster, table):
     cluster[0].call("crud.insert", table, [2, "there", 0])
     many = [[i, "new", i] for i in range(1, 101)]
     result = cluster[1].call("crud.insert_many", table, many, {"return_errors": True})
@@ -210,7 +210,7 @@ def test_rows_that_failed_can_be_part_of_the_result(cluster, table):
     assert (result["rows"], result["errors"]) == ([], [])
 
 
-def test_upserts_of_a_global_table_say_which_failed(cluster):
+def test_upsert_many_on_a_global_table_reports_failed_rows(cluster):
     cluster[0].sql("CREATE TABLE small (id INT PRIMARY KEY, n SMALLINT) DISTRIBUTED GLOBALLY")
     cluster[0].call("crud.insert", "small", [2, 30_000])
     upserts = [[[i, 1], [["+", "n", 30_000]]] for i in (1, 2, 3)]
@@ -247,7 +247,7 @@ def test_global_tables_are_written_everywhere(cluster):
     wait_until(lambda: a.call("crud.count", name, []) == 1, "the row to go")
 
 
-def test_a_row_lives_once(cluster, table):
+def test_each_row_is_stored_on_exactly_one_replicaset(cluster, table):
     cluster[0].call("crud.insert_many", table, [[i, "x", 0] for i in range(300)])
     status = cluster[0].status()
     counts = []
@@ -265,7 +265,7 @@ def test_bucket_ids_agree_everywhere(cluster, table):
         assert 1 <= buckets.pop() <= 3000
 
 
-def test_procedures_run_where_the_key_lives(cluster, table):
+def test_call_runs_on_the_master_that_owns_the_key(cluster, table):
     for instance in cluster:
         instance.eval("function where_am_i(greeting) return greeting .. ' from ' .. box.info.uuid end")
     masters = set()
@@ -282,7 +282,7 @@ def test_procedures_run_where_the_key_lives(cluster, table):
     assert code == 20402 and "on purpose" in message
     for instance in cluster:
         instance.eval("function passes_on(name) require('picodata').crud.get(name, 1) end")
-    # An error of picodata's own keeps its code.
+    # A picodata error keeps its code.
     assert error_of(cluster[0].call, "call", table, 1, "write", "passes_on", ["nothing"])[0] == 20101
 
 
@@ -335,13 +335,13 @@ def test_bad_input_is_refused(cluster, table, args, code, words):
         ({"name": "a", "type": "int", "nullable": "yes"}, ["create_table"]),
     ],
 )
-def test_a_column_is_described_by_what_is_known(cluster, column, words):
+def test_create_table_refuses_an_invalid_column_definition(cluster, column, words):
     options = {"name": "described", "columns": [column], "primary_key": ["a"]}
     error = error_of(cluster[0].call, "create_table", options)
     assert error[0] == 20002 and all(word in error[1] for word in words), error
 
 
-def test_a_row_beyond_what_the_storage_takes_is_refused(cluster, table):
+def test_a_row_above_the_tuple_size_limit_is_refused(cluster, table):
     for instance in cluster:
         code, message = error_of(instance.call, "crud.insert", table, [1, "x" * (2 << 20), 0])
         assert code == LIMIT_EXCEEDED, message
@@ -350,7 +350,7 @@ def test_a_row_beyond_what_the_storage_takes_is_refused(cluster, table):
         assert instance.call("crud.count", table, []) == 0
 
 
-def test_a_selection_beyond_what_one_answer_holds_is_refused(cluster, table):
+def test_a_select_above_the_result_size_limit_is_refused(cluster, table):
     rows = 160
     for first in range(0, rows, 16):
         cluster[0].call("crud.insert_many", table, [[i, "x" * 900_000, 0] for i in range(first, first + 16)])
@@ -361,7 +361,7 @@ def test_a_selection_beyond_what_one_answer_holds_is_refused(cluster, table):
     cluster[0].call("crud.truncate", table)
 
 
-def test_writes_go_on_when_a_replica_dies(workshop):
+def test_writes_continue_when_a_replica_dies(workshop):
     cluster = workshop.cluster(4, replication_factor=2).start()
     cluster[0].call("create_table", {"name": "t", "columns": [["id", "int"], ["v", "int"]], "primary_key": ["id"]})
     masters = {r["master"] for r in cluster[0].status()["replicasets"]}
@@ -376,7 +376,7 @@ def test_writes_go_on_when_a_replica_dies(workshop):
     assert replica.call("crud.count", "t", []) == 100
 
 
-def test_every_key_is_found_on_every_way_to_it(cluster):
+def test_every_key_is_found_by_every_access_path(cluster):
     cluster[0].sql("CREATE TABLE every_key (id BIGINT PRIMARY KEY, v INT)")
     keys = list(range(1000))
     for instance, ids in ((cluster[0], keys[:500]), (cluster[1], keys[500:])):
@@ -391,7 +391,7 @@ def test_every_key_is_found_on_every_way_to_it(cluster):
     }
     for way, find in ways.items():
         assert [i for i in keys if find(i) != [[i, i]]] == [], way
-    # A procedure of a user reads the space by the keys that it sees.
+    # User Lua code must be able to look up each tuple by the key fields that it reads from the space.
     unseen = """
         local unseen = 0
         for _, tuple in box.space.every_key:pairs() do

@@ -1,6 +1,6 @@
-"""Random requests of a fixed seed get from `picodata.crud` what the same gets in SQL.
+"""Random requests from a fixed seed return the same results through `picodata.crud` as through SQL.
 
-`make random-crud` asks many more, of other seeds.
+`make random-crud` runs many more, with other seeds.
 """
 
 import sys
@@ -14,7 +14,7 @@ SEED = 20161
 REQUESTS = 2000
 
 
-def test_random_requests_mean_the_same_in_sql(workshop, capsys):
+def test_random_crud_requests_match_their_sql_equivalents(workshop, capsys):
     cluster = workshop.cluster(2).start().wait_balanced()
     tester = crud.Tester(SEED, cluster)
     tester.run(REQUESTS)

@@ -1,4 +1,4 @@
-"""`picodata.crud` leaves nothing in a row that its column can not hold, and finds nothing by a key that no row has."""
+"""`picodata.crud` never stores a value that does not fit its column, and an impossible key matches no row."""
 
 from decimal import Decimal
 
@@ -16,7 +16,7 @@ def code_of(action, *args):
 
 
 @pytest.mark.parametrize("clause", ["BY (id)", "GLOBALLY"])
-def test_sums_are_what_their_columns_keep(cluster, clause):
+def test_update_arithmetic_is_range_checked_and_rounded_to_the_column_type(cluster, clause):
     asked = cluster[0]
     asked.sql("DROP TABLE IF EXISTS sums")
     columns = "id INT PRIMARY KEY, total BIGINT, units UNSIGNED, share REAL, price DECIMAL(6, 2)"
@@ -33,7 +33,7 @@ def test_sums_are_what_their_columns_keep(cluster, clause):
 
 
 @pytest.mark.parametrize("data", [rb"\x41", rb"a\\b", rb"a\nb", b"\xff\x00", b""])
-def test_bytes_that_lua_has_read_can_be_written_back(cluster, data):
+def test_bytes_read_in_lua_can_be_written_back_unchanged(cluster, data):
     asked = cluster[0]
     asked.sql("CREATE TABLE IF NOT EXISTS blobs (k BYTEA PRIMARY KEY, a BYTEA, b BYTEA)")
     asked.call("crud.insert", "blobs", [data, data])
@@ -45,7 +45,7 @@ def test_bytes_that_lua_has_read_can_be_written_back(cluster, data):
     assert asked.sql("DELETE FROM blobs RETURNING *") == [[data] * 3]
 
 
-def test_a_text_for_bytes_has_escapes_in_sql(cluster):
+def test_sql_unescapes_a_string_parameter_for_a_bytea_column(cluster):
     asked = cluster[0]
     asked.sql("CREATE TABLE escaped (id INT PRIMARY KEY, a BYTEA, b BYTEA)")
     asked.sql("INSERT INTO escaped VALUES (1, ?, NULL)", r"\x41")
@@ -53,7 +53,7 @@ def test_a_text_for_bytes_has_escapes_in_sql(cluster):
     assert asked.sql("SELECT a, b FROM escaped") == [[b"A", rb"a\b"]]
 
 
-def test_nan_is_no_key(cluster):
+def test_nan_is_refused_in_a_primary_key(cluster):
     asked = cluster[0]
     asked.sql(
         "CREATE TABLE measures (place INT, at DOUBLE, value DOUBLE, PRIMARY KEY (place, at)) DISTRIBUTED BY (place)"
@@ -66,7 +66,7 @@ def test_nan_is_no_key(cluster):
     assert code_of(asked.sql, "INSERT INTO measures VALUES (1, ?, 0)", NAN) == VALUE_OUT_OF_RANGE
 
 
-def test_a_zone_moves_no_time_out_of_the_calendar(cluster):
+def test_a_time_zone_offset_cannot_push_a_timestamp_out_of_range(cluster):
     asked = cluster[0]
     asked.sql("CREATE TABLE moments (id INT PRIMARY KEY, at TIMESTAMPTZ)")
     for text in ("9999-12-31 23:59:59-01", "0001-01-01 00:30:00+01"):

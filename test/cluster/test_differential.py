@@ -1,6 +1,6 @@
-"""Random queries of a fixed seed have PostgreSQL's results on clusters of three and of one replicaset.
+"""Random queries from a fixed seed return the same results as PostgreSQL, on one and on three replicasets.
 
-`make differential` asks many more, of other seeds.
+`make differential` runs many more, with other seeds.
 """
 
 import sys
@@ -19,17 +19,17 @@ QUERIES_PER_SCHEMA = 120
 
 @pytest.fixture
 def sides(tmp_path):
-    made = []
+    started = []
     try:
-        made += [engines.Cluster(tmp_path / str(size), size) for size in (3, 1)]
-        made.append(engines.Postgres())
-        yield made
+        started += [engines.Cluster(tmp_path / str(size), size) for size in (3, 1)]
+        started.append(engines.Postgres())
+        yield started
     finally:
-        for side in made:
+        for side in started:
             side.stop()
 
 
-def test_random_queries_have_the_answers_of_postgresql(sides, capsys):
+def test_random_queries_return_the_same_results_as_postgresql(sides, capsys):
     *clusters, reference = sides
     tester = run.Tester(SEED, clusters, reference)
     for number in range(SCHEMAS):

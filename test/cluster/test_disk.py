@@ -1,4 +1,4 @@
-"""A full disk: writes are refused with the reason, reads go on, and everything goes on by itself when there is room."""
+"""On a full disk writes fail with the reason and reads continue; writes resume automatically once space is freed."""
 
 import contextlib
 import os
@@ -12,7 +12,7 @@ from harness import wait_until
 STORAGE = 20400
 DISK_MB = 48
 
-# Writes until not even the smallest row fits: Tarantool takes disk space in larger pieces.
+# Writes until even the smallest row fails, because Tarantool preallocates disk space.
 FILL = """
     local digest = require('digest')
     if not box.space.filler then
@@ -26,7 +26,7 @@ FILL = """
 
 
 class SmallDisk:
-    """A file system of its own that can be filled."""
+    """A small tmpfs that a test can fill."""
 
     def __init__(self, path):
         self.path = path
@@ -53,7 +53,7 @@ def disk(tmp_path):
 
 
 def refused(instance, function, *args):
-    """The message of a refusal for want of disk space, and how long it took."""
+    """Asserts that a call fails for lack of disk space, and returns how many seconds it took."""
     began = time.monotonic()
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         instance.call(function, *args)
@@ -62,7 +62,7 @@ def refused(instance, function, *args):
     return time.monotonic() - began
 
 
-def test_an_instance_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room(workshop, disk):
+def test_a_full_disk_refuses_writes_until_space_is_freed(workshop, disk):
     instance = workshop.cluster(1, data_dir=str(disk.path / "data")).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     instance.sql("CREATE TABLE v (id INT PRIMARY KEY, v TEXT) USING vinyl")
@@ -77,7 +77,7 @@ def test_an_instance_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_r
         refused(instance, "sql", f"INSERT INTO {table} VALUES (3, ?)", [text])
         refused(instance, "sql", f"UPDATE {table} SET v = v || ?", [text])
         refused(instance, "sql", f"DELETE FROM {table} WHERE v = 'a'")
-    # What needs Raft is refused as soon as Raft knows.
+    # Operations that need Raft fail quickly once Raft has noticed the full disk.
     for _ in range(2):
         with pytest.raises(tarantool.error.DatabaseError):
             instance.call("crud.replace", "g", [1, text])
@@ -103,7 +103,7 @@ def test_an_instance_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_r
         assert instance.sql(f"SELECT * FROM {table} ORDER BY id") == [[1, "a"], [2, "b"], [3, "c"]]
 
 
-def test_a_cluster_goes_on_without_the_one_whose_disk_is_full(workshop, disk):
+def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(workshop, disk):
     cluster = workshop.cluster(3)
     cluster[0].config["data_dir"] = str(disk.path / "data")
     full = cluster[0]
@@ -114,14 +114,14 @@ def test_a_cluster_goes_on_without_the_one_whose_disk_is_full(workshop, disk):
     disk.fill(full)
     text = "x" * 100
 
-    def stands_still():
+    def is_raft_blocked():
         try:
             full.call("crud.replace", "g", [0, text])
         except tarantool.error.DatabaseError as error:
             return error.args[0] == STORAGE
         return False
 
-    wait_until(stands_still, "Raft to stand still on the full disk")
+    wait_until(is_raft_blocked, "Raft to stand still on the full disk")
     wait_until(lambda: all(i.status()["leader"] not in (None, full.name) for i in others), "another leader")
     for i in range(1, 20):
         assert others[i % 2].sql("INSERT INTO g VALUES (?, ?)", i, text) == 1
@@ -135,7 +135,7 @@ def test_a_cluster_goes_on_without_the_one_whose_disk_is_full(workshop, disk):
     assert rows[0] == rows[1] == rows[2]
 
 
-def test_a_replica_with_a_full_disk_is_counted_out_and_comes_back_with_its_data(workshop, disk):
+def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_data(workshop, disk):
     cluster = workshop.cluster(3, replication_factor=3)
     full, others = cluster[2], [cluster[0], cluster[1]]
     full.config["data_dir"] = str(disk.path / "data")
@@ -161,7 +161,7 @@ def test_a_replica_with_a_full_disk_is_counted_out_and_comes_back_with_its_data(
     assert full.eval("return box.space.t:count()")[0] == 100
 
 
-def test_a_master_whose_disk_is_full_is_replaced_by_a_replica_that_has_room(workshop, disk):
+def test_a_master_with_a_full_disk_is_replaced_by_a_replica(workshop, disk):
     cluster = workshop.cluster(3, replication_factor=3)
     full, others = cluster[0], [cluster[1], cluster[2]]
     full.config["data_dir"] = str(disk.path / "data")
@@ -186,8 +186,8 @@ def test_a_master_whose_disk_is_full_is_replaced_by_a_replica_that_has_room(work
     assert full.eval("return box.space.t:count()")[0] == 49
 
 
-# Changes a row again and again, by Tarantool's own functions or by picodata, while a client reads it: how many of the
-# changes were taken, and how many results after a refusal have them nevertheless.
+# Updates a row repeatedly, directly in the space or through picodata, while other fibers read it. Returns the number of
+# accepted updates, and the number of results that include a refused update.
 REFUSED_WRITES = """
     local by_hand, expected = ...
     local fiber, picodata = require('fiber'), require('picodata')
@@ -215,7 +215,7 @@ REFUSED_WRITES = """
 
 
 @pytest.mark.parametrize("by_hand", [True, False], ids=["by hand", "by picodata"])
-def test_what_a_full_disk_took_back_is_not_in_the_columnar_copy(workshop, disk, by_hand):
+def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(workshop, disk, by_hand):
     instance = workshop.cluster(1, data_dir=str(disk.path / "data")).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     for first in range(0, 12_000, 3000):

@@ -1,4 +1,4 @@
-"""Tables whose writes wait for the replicas, and tables whose writes do not."""
+"""Table durability: `replicated` writes wait for the replicas, and `local` writes do not."""
 
 import threading
 
@@ -24,7 +24,7 @@ def pair(workshop):
 
 
 def outcome(instance, text):
-    """The number of the error that a statement ends in; None when there is none."""
+    """Returns the error code of a statement, or None if it succeeds."""
     try:
         instance.call("sql", text, [], {"timeout": 5})
     except tarantool.error.DatabaseError as error:
@@ -74,7 +74,7 @@ def test_a_local_write_does_not_wait_for_the_replica(pair, through):
     wait_until(lambda: replica.eval("return box.space.fast:count()")[0] == 102, "the replica to have the others too")
 
 
-def test_a_replicated_write_that_nobody_acknowledges_is_unknown(pair):
+def test_an_unacknowledged_replicated_write_has_an_unknown_outcome(pair):
     master, replica = pair
     stop_following(replica)
     master.call("set_setting", "ack_timeout_ms", 200)
@@ -88,7 +88,7 @@ def test_a_replicated_write_that_nobody_acknowledges_is_unknown(pair):
     master.sql("BEGIN; INSERT INTO fast VALUES (3, 1); INSERT INTO fast VALUES (4, 1); COMMIT")
 
 
-def test_a_local_write_is_taken_without_the_replica(pair):
+def test_a_local_write_succeeds_while_the_replica_is_down(pair):
     master, replica = pair
     master.call("set_setting", "min_in_sync", 2)
     master.call("set_setting", "ack_timeout_ms", 200)
@@ -107,7 +107,7 @@ def test_a_local_write_is_taken_without_the_replica(pair):
     assert outcome(master, "INSERT INTO fast VALUES (3, 1)") == UNKNOWN
 
 
-def test_what_is_no_durability_is_refused(pair):
+def test_an_invalid_durability_is_refused(pair):
     master, _ = pair
     columns = "(id INT PRIMARY KEY)"
     for statement in [

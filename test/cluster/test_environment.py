@@ -1,4 +1,5 @@
-"""An instance shares its process and machine: limits, the temporary folder, time zones, the log, box transactions."""
+"""How an instance uses its process and machine: limits, the temporary folder, time zones, the log, box
+transactions."""
 
 import pathlib
 import resource
@@ -9,7 +10,7 @@ import pytest
 import tarantool
 
 
-def started(workshop, prefix=(), env=None):
+def start_instance(workshop, prefix=(), env=None):
     cluster = workshop.cluster(1)
     instance = cluster[0]
     instance.prefix, instance.env = list(prefix), env or {}
@@ -24,27 +25,27 @@ def db(cluster):
     return cluster[0]
 
 
-def test_more_clients_than_the_soft_limit_of_files_connect(workshop):
-    only = started(workshop, prefix=["prlimit", "--nofile=128:1024"])
-    clients = [socket.create_connection((only.host, only.port), timeout=10) for _ in range(150)]
+def test_connections_can_exceed_the_soft_open_file_limit(workshop):
+    instance = start_instance(workshop, prefix=["prlimit", "--nofile=128:1024"])
+    clients = [socket.create_connection((instance.host, instance.port), timeout=10) for _ in range(150)]
     assert all(client.recv(9) == b"Tarantool" for client in clients)
-    assert only.eval("return box.snapshot()") == ["ok"]
+    assert instance.eval("return box.snapshot()") == ["ok"]
 
 
-def test_functions_are_loaded_before_the_temporary_folder_is_full(workshop):
-    only = started(workshop, prefix=["env", "--ignore-signal=XFSZ"])
-    resource.prlimit(only.process.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
-    assert only.call("crud.get", "t", 1)["rows"] == []
+def test_functions_still_work_when_the_temporary_folder_is_full(workshop):
+    instance = start_instance(workshop, prefix=["env", "--ignore-signal=XFSZ"])
+    resource.prlimit(instance.process.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
+    assert instance.call("crud.get", "t", 1)["rows"] == []
     for function in ("role.call", "schedule.drop", "task.get"):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            only.call(function)
+            instance.call(function)
         assert raised.value.args[0] >= 20000, "picodata answers, not Tarantool"
 
 
-def test_an_unusable_temporary_folder_is_named_at_the_start(workshop):
-    only = workshop.instance(env={"TMPDIR": "/proc/no such folder"}).start()
-    assert only.exit_code() == 1
-    assert "set TMPDIR" in only.log()
+def test_an_unusable_temporary_folder_is_reported_at_start(workshop):
+    instance = workshop.instance(env={"TMPDIR": "/proc/no such folder"}).start()
+    assert instance.exit_code() == 1
+    assert "set TMPDIR" in instance.log()
 
 
 @pytest.mark.parametrize(("version", "hour"), [("2999a", "03"), ("2001a", "20")])
@@ -53,14 +54,14 @@ def test_time_zones_come_from_the_machine_if_it_has_newer_ones(workshop, tmp_pat
     (folder / "America").mkdir(parents=True)
     shutil.copy(pathlib.Path("/usr/share/zoneinfo/Asia/Tokyo"), folder / "America" / "Vancouver")
     (folder / "tzdata.zi").write_text(f"# version {version}\nZ America/Vancouver 9 - JST\n")
-    only = started(workshop, env={"TZDIR": str(folder)})
+    instance = start_instance(workshop, env={"TZDIR": str(folder)})
     utc = "SELECT to_char(TIMESTAMP '2024-01-15 12:00:00' AT TIME ZONE ?, 'HH24')"
-    assert only.sql(utc, "america/vancouver") == [[hour]]
-    assert only.sql(utc, "Europe/Berlin") == [["11"]], "the built-in copy has what the machine lacks"
-    assert (only.status()["tzdata"] == version) == (version == "2999a")
+    assert instance.sql(utc, "america/vancouver") == [[hour]]
+    assert instance.sql(utc, "Europe/Berlin") == [["11"]], "the built-in copy has what the machine lacks"
+    assert (instance.status()["tzdata"] == version) == (version == "2999a")
 
 
-def test_a_value_does_not_become_a_line_of_the_log(cluster, db):
+def test_a_value_cannot_forge_a_log_line(cluster, db):
     db.sql("CREATE TABLE texts (id INT PRIMARY KEY, s TEXT)")
     db.sql("INSERT INTO texts VALUES (1, ?)", "x\nE> forged\r\x1b[2J")
     with pytest.raises(tarantool.error.DatabaseError):
@@ -82,7 +83,7 @@ def test_spaces_of_applications_and_tables_do_not_collide(cluster, db):
     "request_",
     ["crud.insert('t', {id, 'x'})", "crud.get('t', id)", "sql('DELETE FROM t')", "atomic(function() end)"],
 )
-def test_requests_within_a_transaction_of_tarantool_are_refused_wherever_the_rows_are(cluster, db, request_):
+def test_requests_inside_a_box_transaction_are_refused_for_local_and_remote_keys(cluster, db, request_):
     _, master, _, _ = cluster.pick()
     code = f"local id = ... box.atomic(function() require('picodata').{request_} end)"
     for key in range(1, 9):

@@ -1,4 +1,4 @@
-"""What a change of master keeps is all that there is afterwards: no instance brings back what it left behind."""
+"""Failover keeps every acknowledged write, and writes that the new master lacks never reappear."""
 
 import concurrent.futures
 import re
@@ -25,7 +25,7 @@ def cluster(workshop):
 
 
 def key_of(instance, name):
-    """A key that lives on the replicaset, of which `instance` is the master."""
+    """Returns a key stored on replicaset `name`, whose master is `instance`."""
     rows = instance.eval("""
         for id = 1, 10000 do
             if box.space.t:get({require('picodata').bucket_id('t', id), id}) ~= nil then return id end
@@ -34,8 +34,8 @@ def key_of(instance, name):
     return rows[0]
 
 
-def write_a_tail(master, replicas, key, value):
-    """Has the master take a write that no replica has, nor gets."""
+def write_unreplicated_row(master, replicas, key, value):
+    """Makes the master write a row that these replicas never receive."""
     for replica in replicas:
         replica.eval("box.cfg{replication = {}}")
     master.eval(
@@ -50,12 +50,12 @@ def write_a_tail(master, replicas, key, value):
     )
 
 
-def test_a_write_that_nobody_acknowledged_never_comes_back_over_one_that_was(cluster):
-    asked_rows = [[i, 0] for i in range(1, ROWS)]
-    cluster[0].call("crud.insert_many", "t", asked_rows)
+def test_an_unacknowledged_write_never_overwrites_a_later_acknowledged_one(cluster):
+    rows = [[i, 0] for i in range(1, ROWS)]
+    cluster[0].call("crud.insert_many", "t", rows)
     name, a, b, asked = cluster.pick()
     key, old_uuid = key_of(a, name), uuid(a)
-    write_a_tail(a, [b], key, 1)
+    write_unreplicated_row(a, [b], key, 1)
     a.kill()
     wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
     asked.call("crud.replace", "t", [key, 2])
@@ -74,32 +74,34 @@ def test_a_write_that_nobody_acknowledged_never_comes_back_over_one_that_was(clu
     assert len(voters) == 3, voters
 
 
-def with_another(note, **values):
-    """The note of the master that an instance followed last, with other values."""
+def with_values(note, **values):
+    """Returns the contents of `picodata.followed`, the record of the last followed master, with some values
+    changed."""
     return msgpack.packb({**msgpack.unpackb(note), **values})
 
 
-# What happens to the note of an old master that has diverged, and whether that is known before its rows are read.
+# Changes to the `picodata.followed` file of a diverged old master, each with whether the divergence is then detected
+# before recovery reads its rows.
 NOTES = {
     "kept": (lambda note: note, True),
-    "of a later term": (lambda note: with_another(note, term=1000), False),
-    "of another start of the machine": (lambda note: with_another(note, machine=1), False),
-    "of nobody, so that the peers are asked": (lambda note: with_another(note, members=[]), True),
+    "of a later term": (lambda note: with_values(note, term=1000), False),
+    "of another start of the machine": (lambda note: with_values(note, machine=1), False),
+    "of nobody, so that the peers are asked": (lambda note: with_values(note, members=[]), True),
     "cut off": (lambda note: note[:-2], False),
     "missing": (lambda note: None, False),
 }
 
 
 @pytest.mark.parametrize("change", NOTES)
-def test_an_old_master_learns_that_it_has_a_tail_before_its_rows_are_read(workshop, change):
-    """Or after that, when what it noted about itself says nothing."""
+def test_an_old_master_detects_divergence_before_recovering_its_rows(workshop, change):
+    """If `picodata.followed` is unusable, it detects the divergence after recovery instead."""
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     name = cluster[0].status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     others = [i for i in cluster if i is not old]
-    write_a_tail(old, others, 1, 1)
+    write_unreplicated_row(old, others, 1, 1)
     old.kill()
     note = old.folder / "data" / "picodata.followed"
     edit, is_early = NOTES[change]
@@ -111,13 +113,13 @@ def test_an_old_master_learns_that_it_has_a_tail_before_its_rows_are_read(worksh
     before = len(old.log())
     old.start()
     wait_until(lambda: others[0].in_sync(name) == {i.name for i in cluster}, "the old master to be in sync again")
-    until_thrown_away = old.log()[before:].split("discards its data")[0]
-    assert ("recovery start" not in until_thrown_away) == is_early
+    log_before_discard = old.log()[before:].split("discards its data")[0]
+    assert ("recovery start" not in log_before_discard) == is_early
     assert old.sql("SELECT count(*) FROM t") == [[0]]
     wait_until(lambda: all(i["voter"] for i in old.status()["instances"]), "all to vote again")
 
 
-def test_a_master_that_comes_back_with_nothing_but_what_was_kept_keeps_its_data(cluster):
+def test_an_old_master_that_has_not_diverged_keeps_its_data(cluster):
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
     name, a, b, asked = cluster.pick()
     before = uuid(a)
@@ -128,26 +130,26 @@ def test_a_master_that_comes_back_with_nothing_but_what_was_kept_keeps_its_data(
     assert uuid(a) == before
 
 
-def test_a_master_that_was_stopped_and_finds_another_in_its_place_begins_anew(cluster):
-    """Also without a restart: it wakes up as the master that it was."""
+def test_a_paused_master_that_diverged_rejoins_without_data(cluster):
+    """The process is not restarted, so it resumes believing that it is still the master."""
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
     name, a, b, asked = cluster.pick()
     key, pid = key_of(a, name), a.process.pid
-    write_a_tail(a, [b], key, 1)
+    write_unreplicated_row(a, [b], key, 1)
     a.pause()
     wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
     asked.call("crud.replace", "t", [key, 2])
     a.resume()
     wait_until(lambda: asked.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert a.process.pid == pid and a.is_running()
-    # It had called itself ready: it might have been on its way to a vote that it had not heard of.
+    # It had reported itself ready, so it may have been made a voter without knowing it.
     assert "rejoins without data" in a.log() and "restarts first" in a.log()
     stored = [a.call("bucket_id", "t", key), key]
     assert a.eval("return box.space.t:get(...).v", stored)[0] == 2
 
 
-def test_an_instance_that_begins_anew_copies_its_rows_in_seconds(workshop):
-    """The figure stands in the record on failover; here only that it ends and others go on meanwhile."""
+def test_a_diverged_instance_copies_all_rows_again(workshop):
+    """The decision record on failover has the timing; this test checks only that the copy completes."""
     cluster = workshop.cluster(3, replication_factor=3, memtx_memory=256 << 20).start()
     asked = cluster[0]
     asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -157,7 +159,7 @@ def test_an_instance_that_begins_anew_copies_its_rows_in_seconds(workshop):
     name = asked.status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     others = [i for i in cluster if i is not old]
-    write_a_tail(old, others, 1, 1)
+    write_unreplicated_row(old, others, 1, 1)
     old.kill()
     wait_until(lambda: others[0].replicaset(name)["master"] in {i.name for i in others}, "another master")
     began = time.monotonic()
@@ -168,17 +170,17 @@ def test_an_instance_that_begins_anew_copies_its_rows_in_seconds(workshop):
     assert old.call("crud.get", "t", 1)["rows"] == [[1, 0]]
 
 
-def test_a_replica_that_can_not_follow_is_counted_out_and_begins_anew(cluster):
+def test_a_replica_with_a_replication_conflict_leaves_the_in_sync_set_and_rejoins(cluster):
     name, master, replica, asked = cluster.pick()
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
     key = key_of(master, name)
     asked.call("crud.delete", "t", key)
     stored = [asked.call("bucket_id", "t", key), key, 7]
-    # A row that only the replica has, in the way of one that the master writes.
+    # A row that only the replica has, which conflicts with one that the master writes.
     replica.eval("local row = ... box.cfg{read_only = false} box.space.t:insert(row) box.cfg{read_only = true}", stored)
     before = uuid(replica)
     asked.call("crud.insert", "t", [key, 1])
-    # The master answered, so it knows; another may hear of it a little later.
+    # The master responded, so it knows the new in-sync set; other instances may learn it later.
     assert master.in_sync(name) == {master.name}, "the write did not wait for it any longer"
     wait_until(lambda: uuid(replica) != before, "the replica to begin anew")
     wait_until(lambda: asked.in_sync(name) == {master.name, replica.name}, "the replica to be in sync again")
@@ -187,7 +189,7 @@ def test_a_replica_that_can_not_follow_is_counted_out_and_begins_anew(cluster):
 
 
 def test_an_instance_whose_copy_fails_tries_again(workshop):
-    """The instance was told which master to copy, and that one is gone."""
+    """The master that the instance was assigned to copy dies before the copy begins."""
     failpoint = workshop.folder / "failpoint"
     cluster = workshop.cluster(3, replication_factor=3, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     asked = cluster[0]
@@ -197,10 +199,10 @@ def test_an_instance_whose_copy_fails_tries_again(workshop):
     name = asked.status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     others = [i for i in cluster if i is not old]
-    write_a_tail(old, others, 1, 1)
+    write_unreplicated_row(old, others, 1, 1)
     old.kill()
     wait_until(lambda: others[0].in_sync(name) == {i.name for i in others}, "the others to be in sync")
-    # Of the two that are left only the leader of Raft votes, which is therefore not the one that dies.
+    # Of the two remaining instances only the Raft leader votes, so the other one must be the one killed.
     wait_until(lambda: others[0].status()["leader"] in {i.name for i in others}, "a leader of Raft among them")
     rest = cluster.leader()
     donor = next(i for i in others if i is not rest)
@@ -217,7 +219,7 @@ def test_an_instance_whose_copy_fails_tries_again(workshop):
 
 
 def expel_the_leader(cluster):
-    """The leader of Raft, made a master first."""
+    """Makes the Raft leader a master, expels it, and returns another instance."""
     leader = cluster.leader()
     asked = next(i for i in cluster.running() if i is not leader)
     home = next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == leader.name)
@@ -229,7 +231,7 @@ def expel_the_leader(cluster):
     return asked
 
 
-def test_the_leader_of_raft_can_be_expelled_while_it_is_a_master(workshop):
+def test_the_raft_leader_can_be_expelled_while_it_is_a_master(workshop):
     cluster = workshop.cluster(6, replication_factor=3).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
@@ -238,8 +240,8 @@ def test_the_leader_of_raft_can_be_expelled_while_it_is_a_master(workshop):
         assert expel_the_leader(cluster).sql("SELECT count(*) FROM t") == [[ROWS]]
 
 
-def test_a_new_master_does_not_show_what_others_in_sync_may_lack(workshop):
-    """It would be lost with this master if one of the others were the next."""
+def test_a_new_master_hides_rows_that_other_in_sync_members_may_lack(workshop):
+    """Such a row would be lost if this master failed and one of the others succeeded it."""
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
@@ -248,7 +250,7 @@ def test_a_new_master_does_not_show_what_others_in_sync_may_lack(workshop):
     name = cluster[0].status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     heir, other = [i for i in cluster if i is not old]
-    write_a_tail(old, [other], 1, 1)
+    write_unreplicated_row(old, [other], 1, 1)
     wait_until(lambda: heir.eval("return box.space.t:count()")[0] == 1, "one of them to have the row")
     old.kill()
     wait_until(lambda: heir.replicaset(name)["master"] == heir.name, "another master")
@@ -261,8 +263,8 @@ def test_a_new_master_does_not_show_what_others_in_sync_may_lack(workshop):
     assert heir.sql("SELECT v FROM t") == [[1]]
 
 
-def test_a_replica_that_stays_connected_and_acknowledges_nothing_is_counted_out(workshop):
-    """Writes go on without it; it is added to the in-sync set again when it has what they wrote."""
+def test_a_connected_replica_that_stops_acknowledging_leaves_the_in_sync_set(workshop):
+    """Writes continue without it, and it returns to the in-sync set when it has caught up."""
     cluster, relay, master, replica = workshop.pair_behind_relay()
     name = master.status()["replicasets"][0]["name"]
     for instance in cluster:
@@ -281,12 +283,12 @@ def test_a_replica_that_stays_connected_and_acknowledges_nothing_is_counted_out(
     assert replica.eval("return box.space.t:count()") == [2]
 
 
-def taken_for_offline(leader):
-    """The instances that this one took for offline as the leader."""
+def marked_offline(leader):
+    """Returns the instances that this one marked Offline while it was the leader."""
     return set(re.findall(r"governor: liveness: propose: (\w+) is Offline", leader.log()))
 
 
-def test_a_new_leader_takes_nobody_for_offline_whom_it_has_not_heard_yet(workshop):
+def test_a_new_leader_does_not_mark_live_instances_offline(workshop):
     cluster = workshop.cluster(5, replication_factor=5).start()
     cluster.wait_in_sync()
     old = cluster.leader()
@@ -294,31 +296,31 @@ def test_a_new_leader_takes_nobody_for_offline_whom_it_has_not_heard_yet(worksho
     rest = [i for i in cluster if i is not old]
     wait_until(lambda: rest[0].state_of(old) == "Offline", "the old leader to be offline")
     wait_until(lambda: rest[0].status()["leader"] in {i.name for i in rest}, "a leader")
-    assert {old.name} == set().union(*(taken_for_offline(i) for i in rest))
+    assert {old.name} == set().union(*(marked_offline(i) for i in rest))
 
 
-def test_a_leader_that_stood_still_takes_nobody_for_offline(workshop):
-    """It is the only voter, so no other leads meanwhile."""
+def test_a_leader_that_was_paused_does_not_mark_others_offline(workshop):
+    """It is the only voter, so no other instance becomes leader during the pause."""
     cluster = workshop.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     leader = cluster.leader()
     other = next(i for i in cluster if i is not leader)
     leader.pause()
-    time.sleep(2)  # It stands still for this long, which is longer than `offline_after_ms`.
+    time.sleep(2)  # The pause must be longer than `offline_after_ms`.
     leader.resume()
-    # It has governed since: this takes a change of the catalog, and a step of the governor.
+    # DDL needs a catalog change and a governor step, so the governor has run since the pause.
     other.sql("CREATE TABLE t (id INT PRIMARY KEY)")
-    assert taken_for_offline(leader) == set()
+    assert marked_offline(leader) == set()
 
 
-def test_a_write_is_not_answered_for_fewer_members_than_min_in_sync_wants(cluster):
-    """Its replica, the old master, has diverged: it is not in sync any more as it rejoins without data."""
+def test_a_write_waits_until_min_in_sync_members_have_it(cluster):
+    """The only replica is the diverged old master, which leaves the in-sync set while it rejoins without data."""
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
     name, a, b, asked = cluster.pick()
     key = key_of(a, name)
     asked.call("set_setting", "min_in_sync", 2)
     asked.call("set_setting", "ack_timeout_ms", 60_000)
-    write_a_tail(a, [b], key, 1)
+    write_unreplicated_row(a, [b], key, 1)
     a.kill()
     wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -330,8 +332,8 @@ def test_a_write_is_not_answered_for_fewer_members_than_min_in_sync_wants(cluste
         assert b.in_sync(name) == {a.name, b.name}
 
 
-# Reads a row again and again on its master, until that refuses: when each result was asked for, and what it was.
-READ_ON = """
+# Reads a row on its master in a loop until a read fails, recording each read's start time and value.
+READ_LOOP = """
     local fiber, clock, crud = require('fiber'), require('clock'), require('picodata').crud
     _G.reads, _G.is_refused = {}, false
     fiber.create(function()
@@ -346,8 +348,8 @@ READ_ON = """
 """
 
 
-def test_a_master_whose_firewall_resets_connections_is_not_taken_for_dead(workshop):
-    """It lives, and serves reads until its lease is over; the next master takes no write before."""
+def test_a_master_behind_a_rejecting_firewall_keeps_its_lease(workshop):
+    """It is alive and serves reads until its lease expires; the next master must accept no write before then."""
     reason = network.why_no_firewall()
     if reason:
         pytest.skip(reason)
@@ -361,7 +363,7 @@ def test_a_master_whose_firewall_resets_connections_is_not_taken_for_dead(worksh
         master = next(i for i in cluster if i is not leader)
         name = leader.status()["replicasets"][0]["name"]
         leader.call("switchover", name, master.name)
-        master.eval(READ_ON)
+        master.eval(READ_LOOP)
         wait_until(lambda: master.eval("return #_G.reads > 20")[0], "reads")
         net.reject(cluster.instances.index(master))
 

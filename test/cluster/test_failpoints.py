@@ -1,7 +1,7 @@
-"""A process dies between any two steps of a failover, a schema change, an entry, a snapshot, an acknowledgement, a
-move, a joining: nothing that was acknowledged is lost, and the cluster serves on.
+"""A process is killed at each failpoint: in a failover, a schema change, a Raft entry, a snapshot, an
+acknowledgement, a move or a join. No acknowledged write may be lost, and the cluster must keep serving.
 
-The points are those of the module's sources; each is reached by doing again and again what leads there, under load.
+The failpoints are collected from the module's sources. Each is reached by repeating its trigger under load.
 """
 
 import contextlib
@@ -18,10 +18,10 @@ from harness import ROOT, wait_until
 POINT = re.compile(r'failpoint::reach\("([a-z_.]+)"\)')
 SOURCES = pathlib.Path(ROOT) / "src" / "module" / "src"
 POINTS = sorted({point for file in SOURCES.rglob("*.rs") for point in POINT.findall(file.read_text())})
-# These are reached when the majority is lost, or a log, or by the first member of a replicaset: test_majority_lost.py,
-# test_power_loss.py, test_bootstrap.py.
+# These need a lost majority, a lost log, or the first member of a replicaset: see test_majority_lost.py,
+# test_power_loss.py and test_bootstrap.py.
 POINTS = [p for p in POINTS if not p.startswith("recover.") and p not in ("start.log_cleared", "start.storage_empty")]
-# And these in test_program_faults.py and test_tiers.py.
+# These are covered by test_program_faults.py and test_tiers.py.
 POINTS = [p for p in POINTS if not p.startswith(("task.", "migration.", "relocation."))]
 POINTS_MIN = 30
 REACH_S = 60
@@ -32,7 +32,7 @@ FAULTS = (tarantool.error.Error, OSError, AssertionError)
 
 
 class Writer(threading.Thread):
-    """Inserts rows through any instance that runs, and remembers which were acknowledged."""
+    """Inserts rows through any running instance, and records which were acknowledged."""
 
     def __init__(self, cluster, first):
         super().__init__(daemon=True)
@@ -61,8 +61,8 @@ class Writer(threading.Thread):
         self.join()
 
 
-class Scene:
-    """Two replicasets of two, whose processes look at one file for points to die at."""
+class Scenario:
+    """Two replicasets of two whose processes share one failpoint file, with the actions that reach failpoints."""
 
     def __init__(self, cluster, file):
         self.cluster, self.file = cluster, file
@@ -72,7 +72,7 @@ class Scene:
         return not self.file.exists()
 
     def wait_or_reach(self, condition, what, timeout_s):
-        """What a deed waits for may never come once a process has died at the point."""
+        """Waits for a condition or for the failpoint: the condition may never hold once a process has died."""
         wait_until(lambda: self.is_reached() or condition(), what, timeout_s)
 
     def anybody(self):
@@ -82,7 +82,7 @@ class Scene:
         return next(r for r in self.anybody().status()["replicasets"] if r["name"] == name)
 
     def wait_for_the_dying(self):
-        """A process that takes the file ends a moment later."""
+        """Waits for the process that claimed the failpoint file to exit."""
         for taken in self.file.parent.glob(f"{self.file.name}.*"):
             for instance in self.cluster:
                 if taken.suffix == f".{instance.process.pid}":
@@ -101,7 +101,7 @@ class Scene:
         wait_until(self.are_in_sync, "all to be in sync", SETTLE_S)
 
     def revive_or_reach(self):
-        """The point may be on the way back: then the cluster does not become whole."""
+        """The failpoint may be reached during the restart, in which case the cluster does not recover yet."""
         self.start_the_dead()
         wait_until(
             lambda: self.is_reached() or (self.cluster.is_whole() and self.are_in_sync()),
@@ -113,7 +113,7 @@ class Scene:
         return all(len(r["in_sync"]) == 2 for r in self.anybody().status()["replicasets"])
 
     def pair(self):
-        """The master and the replica of one replicaset after the other."""
+        """Returns a replicaset's name, master and replica, alternating between the replicasets."""
         status = self.anybody().status()
         names = sorted(r["name"] for r in status["replicasets"])
         name = names[next(self.turn) % len(names)]
@@ -160,7 +160,7 @@ class Scene:
         asked.sql(f"DROP TABLE {name}")
 
     def make_a_global_table_without_one(self):
-        """Its rows reach that one through the cluster's log, maybe before replication brings the table."""
+        """The stopped replica gets the rows through the Raft log, possibly before replication creates the table."""
         _, master, replica = self.pair()
         replica.kill()
         table = f"g{next(self.turn)}"
@@ -198,11 +198,11 @@ class Scene:
         self.wait_or_reach(self.are_in_sync, "the one that was behind to be in sync", 10)
 
     def write_a_tail_without_note(self):
-        """The old master learns from its rows alone that it has diverged."""
+        """Without `picodata.followed`, the old master detects its divergence only from its rows."""
         self.write_a_tail(is_noted=False)
 
     def write_a_tail(self, is_noted=True):
-        """A master with a row that no replica has dies, comes back, and discards its data."""
+        """Kills a master that has an unreplicated row; on restart it discards its data."""
         name, master, replica = self.pair()
         replica.eval("box.cfg{replication = {}}")
         master.eval(
@@ -231,84 +231,84 @@ class Scene:
         return not status["moves"] and is_even
 
 
-DEEDS = {
-    "access": Scene.change_rights,
-    "ack": Scene.restart_a_replica,
-    "anew": Scene.write_a_tail_without_note,
-    "apply": Scene.change_a_setting,
-    "compact": Scene.fill_the_log,
-    "copy": Scene.write_a_tail,
-    "depose": Scene.pause_a_master,
-    "early": Scene.write_a_tail,
-    "fence": Scene.switch_over,
-    "follow": Scene.switch_over,
-    "governor": Scene.kill_the_leader,
-    "held": Scene.make_a_global_table_without_one,
-    "history": Scene.write_a_tail,
-    "join": Scene.write_a_tail,
-    "lead": Scene.switch_over,
-    "move": Scene.move_buckets,
-    "raft": Scene.change_a_setting,
-    "schema": Scene.change_schema,
-    "snapshot": Scene.leave_one_behind,
-    "start": Scene.restart_a_replica,
-    "start.cleared": Scene.write_a_tail,
-    "start.copy_cleared": Scene.write_a_tail,
-    "truncate": Scene.change_schema,
+TRIGGERS = {
+    "access": Scenario.change_rights,
+    "ack": Scenario.restart_a_replica,
+    "anew": Scenario.write_a_tail_without_note,
+    "apply": Scenario.change_a_setting,
+    "compact": Scenario.fill_the_log,
+    "copy": Scenario.write_a_tail,
+    "depose": Scenario.pause_a_master,
+    "early": Scenario.write_a_tail,
+    "fence": Scenario.switch_over,
+    "follow": Scenario.switch_over,
+    "governor": Scenario.kill_the_leader,
+    "held": Scenario.make_a_global_table_without_one,
+    "history": Scenario.write_a_tail,
+    "join": Scenario.write_a_tail,
+    "lead": Scenario.switch_over,
+    "move": Scenario.move_buckets,
+    "raft": Scenario.change_a_setting,
+    "schema": Scenario.change_schema,
+    "snapshot": Scenario.leave_one_behind,
+    "start": Scenario.restart_a_replica,
+    "start.cleared": Scenario.write_a_tail,
+    "start.copy_cleared": Scenario.write_a_tail,
+    "truncate": Scenario.change_schema,
 }
 
 
 @pytest.fixture(scope="module")
-def scene(shared_workshop):
+def scenario(shared_workshop):
     file = shared_workshop.folder / "failpoint"
     env = {"PICODATA_FAILPOINTS": str(file)}
     cluster = shared_workshop.cluster(4, replication_factor=2, env=env).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("CREATE TABLE big (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
-    scene = Scene(cluster, file)
-    wait_until(scene.are_in_sync, "all to be in sync")
+    scenario = Scenario(cluster, file)
+    wait_until(scenario.are_in_sync, "all to be in sync")
     for name in {r["name"] for r in cluster[0].status()["replicasets"]}:
         make = "box.schema.space.create('_pico_probe', {id = 601}):create_index('primary', {sequence = true})"
         cluster.master_of(name).eval(make)
-    return scene
+    return scenario
 
 
-def test_there_are_points_for_every_step():
+def test_every_failpoint_has_a_trigger():
     assert len(POINTS) >= POINTS_MIN
-    assert {point.split(".")[0] for point in POINTS} <= set(DEEDS)
+    assert {point.split(".")[0] for point in POINTS} <= set(TRIGGERS)
 
 
 @pytest.fixture
-def writer(scene):
-    scene.revive()
-    writer = Writer(scene.cluster, scene.first)
+def writer(scenario):
+    scenario.revive()
+    writer = Writer(scenario.cluster, scenario.first)
     writer.start()
     yield writer
     writer.end()
-    scene.first = next(writer.keys)
+    scenario.first = next(writer.keys)
 
 
 @pytest.mark.parametrize("point", POINTS)
-def test_nothing_acknowledged_is_lost_when_a_process_dies_at(scene, writer, point):
+def test_no_acknowledged_write_is_lost_after_a_crash_at_a_failpoint(scenario, writer, point):
     wait_until(lambda: len(writer.acknowledged) > 5, "writes before", SETTLE_S)
-    deed = DEEDS.get(point) or DEEDS[point.split(".")[0]]
-    (scene.file.parent / "next").write_text(f"{point} exit\n")
-    (scene.file.parent / "next").rename(scene.file)
+    trigger = TRIGGERS.get(point) or TRIGGERS[point.split(".")[0]]
+    (scenario.file.parent / "next").write_text(f"{point} exit\n")
+    (scenario.file.parent / "next").rename(scenario.file)
     deadline = time.monotonic() + REACH_S
-    while not scene.is_reached() and time.monotonic() < deadline:
-        # A process may come to the point at any of these steps.
+    while not scenario.is_reached() and time.monotonic() < deadline:
+        # A process may reach the failpoint during any of these steps.
         with contextlib.suppress(*FAULTS):
-            deed(scene)
+            trigger(scenario)
         with contextlib.suppress(*FAULTS):
-            scene.revive_or_reach()
-    is_reached = scene.is_reached()
-    scene.file.unlink(missing_ok=True)
-    assert is_reached, f"{point} is not reached by {deed.__name__}"
-    scene.wait_for_the_dying()
-    scene.revive()
+            scenario.revive_or_reach()
+    is_reached = scenario.is_reached()
+    scenario.file.unlink(missing_ok=True)
+    assert is_reached, f"{point} is not reached by {trigger.__name__}"
+    scenario.wait_for_the_dying()
+    scenario.revive()
     before = len(writer.acknowledged)
     wait_until(lambda: len(writer.acknowledged) > before + 5, "writes after", SETTLE_S)
     writer.end()
-    found = {row[0] for row in scene.anybody().sql("SELECT id FROM t WHERE id >= ?", scene.first)}
+    found = {row[0] for row in scenario.anybody().sql("SELECT id FROM t WHERE id >= ?", scenario.first)}
     assert [key for key in writer.acknowledged if key not in found] == []
-    scene.change_schema()
+    scenario.change_schema()

@@ -1,4 +1,4 @@
-"""What clients see while instances die, stop or shut down under them."""
+"""Results that clients see while instances crash, hang or shut down."""
 
 import concurrent.futures
 import threading
@@ -13,14 +13,14 @@ ROWS = 500
 
 @pytest.fixture
 def cluster(workshop):
-    """With `ROWS` rows."""
+    """Two replicasets of two, with `ROWS` rows."""
     cluster = workshop.pairs()
     cluster[0].call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
     return cluster
 
 
-def test_a_schema_change_that_can_not_be_everywhere_is_undone_everywhere(cluster):
-    # Of three voters, two may be in the replicaset that stops.
+def test_a_schema_change_that_times_out_is_rolled_back_everywhere(cluster):
+    # With three voters, two could be in the replicaset that is paused.
     cluster[0].call("set_setting", "voters_max", 1)
     wait_until(lambda: sum(i["voter"] for i in cluster.leader().status()["instances"]) == 1, "one voter")
     _, *members, alive = cluster.pick()
@@ -38,20 +38,20 @@ def test_a_schema_change_that_can_not_be_everywhere_is_undone_everywhere(cluster
     assert cluster[2].sql("SELECT count(*) FROM half") == [[0]]
 
 
-def test_statements_go_on_when_a_master_dies(cluster):
+def test_statements_succeed_across_a_failover(cluster):
     _, master, _, asked = cluster.pick()
     master.kill()
-    # Both wait for the new master: nothing of them can have been done at the old one.
+    # Both statements wait for the new master: the old one cannot have run any part of them.
     assert asked.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
     assert asked.sql("UPDATE t SET v = v + 1") == ROWS
     assert asked.sql("SELECT sum(v) FROM t") == [[ROWS * (ROWS - 1) // 2 + ROWS]]
 
 
-def test_an_instance_shuts_down_in_the_middle_of_queries(cluster):
+def test_an_instance_shuts_down_cleanly_with_running_queries(cluster):
     instance = cluster[0]
     failures = []
 
-    def ask(connection):
+    def send(connection):
         while True:
             try:
                 connection.call("picodata.sql", ("SELECT count(*) FROM t a, t b, t c WHERE a.v + b.v = c.v", []))
@@ -59,7 +59,7 @@ def test_an_instance_shuts_down_in_the_middle_of_queries(cluster):
                 failures.append(error)
                 return
 
-    threads = [threading.Thread(target=ask, args=(instance.connect(timeout_s=60),), daemon=True) for _ in range(3)]
+    threads = [threading.Thread(target=send, args=(instance.connect(timeout_s=60),), daemon=True) for _ in range(3)]
     for thread in threads:
         thread.start()
     wait_until(lambda: instance.call("crud.get", "t", 1)["rows"], "the instance to serve beside the queries")
@@ -71,8 +71,8 @@ def test_an_instance_shuts_down_in_the_middle_of_queries(cluster):
     assert "panic" not in instance.log()
 
 
-def test_a_write_that_was_done_in_part_does_not_look_undone(workshop):
-    """One of three replicasets does not answer in time: the others have written their rows."""
+def test_a_partly_applied_write_is_reported_as_unknown(workshop):
+    """One of three replicasets times out after the others have written their rows."""
     cluster = workshop.cluster(3).start().wait_balanced()
     asked, dead, other = cluster
     asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -97,8 +97,8 @@ def test_a_write_that_was_done_in_part_does_not_look_undone(workshop):
     assert message.startswith("the statement was done in part. "), message
 
 
-def test_requests_under_way_to_a_master_that_hangs_do_not_wait_for_it(workshop):
-    """Nothing closes the connections: others see that it is offline, and that another is master."""
+def test_requests_to_a_hung_master_end_after_the_failover(workshop):
+    """The connections stay open, so the requests must react to the master going offline and being replaced."""
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 1)")
@@ -114,7 +114,7 @@ def test_requests_under_way_to_a_master_that_hangs_do_not_wait_for_it(workshop):
     ]
     connections = [asked.connect(timeout_s=60) for _ in requests]
 
-    def ask(connection, request):
+    def send(connection, request):
         try:
             connection.call(*request)
         except tarantool.error.DatabaseError as error:
@@ -122,7 +122,7 @@ def test_requests_under_way_to_a_master_that_hangs_do_not_wait_for_it(workshop):
 
     master.pause()
     with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
-        answers = list(pool.map(ask, connections, requests))
+        answers = list(pool.map(send, connections, requests))
     assert answers == [None, None, None, UNKNOWN]
     master.resume()
     cluster.wait_whole()

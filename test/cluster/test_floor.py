@@ -1,4 +1,4 @@
-"""The module's floor on real processes: trampolines, spaces, fibers, threads, and connections between instances."""
+"""The module's low-level layers in real processes: trampolines, spaces, fibers, threads and peer connections."""
 
 import os
 import signal
@@ -39,7 +39,7 @@ def command(script):
     return ["tarantool", "-e", f"local ok, err = xpcall(function() {body}\nend, debug.traceback) " + END]
 
 
-# Without an exit the process would go on serving.
+# Without os.exit the process would keep serving.
 END = "if not ok then io.stderr:write(tostring(err)) os.exit(1) end if not SERVES then os.exit(0) end"
 
 
@@ -56,7 +56,7 @@ def run(script, folder, timeout_s=60):
 
 @pytest.fixture
 def server(tmp_path):
-    """Starts processes that serve at an address until the test is over."""
+    """Returns a function that starts a server process on a port; the processes are killed after the test."""
     processes = []
 
     def start(port):
@@ -74,7 +74,7 @@ def server(tmp_path):
         process.wait()
 
 
-def test_doors_answer_alike_from_lua_and_over_iproto(tmp_path):
+def test_endpoints_respond_the_same_from_lua_and_over_iproto(tmp_path):
     port = ports.take()
     run(
         f"""
@@ -91,7 +91,7 @@ def test_doors_answer_alike_from_lua_and_over_iproto(tmp_path):
     )
 
 
-def test_a_panic_is_an_error_and_the_process_goes_on(tmp_path):
+def test_a_panic_becomes_an_error_and_the_process_survives(tmp_path):
     run(
         f"""
         local ok, err = pcall(call, 'floor.panic')
@@ -103,16 +103,16 @@ def test_a_panic_is_an_error_and_the_process_goes_on(tmp_path):
 
 
 @pytest.mark.parametrize("part", ["spaces", "transactions", "fibers", "waits", "inbox"])
-def test_the_host_room_keeps_its_promises(part, tmp_path):
+def test_the_tarantool_api_wrappers_pass_their_self_checks(part, tmp_path):
     run(f"serve({ports.take()}) call('floor.{part}')", tmp_path)
 
 
 @pytest.mark.parametrize("part", ["run", "tx", "crowd", "shut_down"])
-def test_the_bridge_keeps_its_promises(part, tmp_path):
+def test_the_thread_bridge_passes_its_self_checks(part, tmp_path):
     run(f"serve({ports.take()}) call('floor.bridge_{part}')", tmp_path)
 
 
-def test_instances_talk_before_box_cfg(tmp_path):
+def test_peer_calls_work_before_box_cfg(tmp_path):
     address = f"127.0.0.1:{ports.take()}"
     run(
         f"""
@@ -133,7 +133,7 @@ def test_instances_talk_before_box_cfg(tmp_path):
     )
 
 
-def test_the_early_server_serves_nobody_without_the_secret(tmp_path):
+def test_the_early_server_requires_the_cluster_secret(tmp_path):
     port = ports.take()
     run(
         f"""
@@ -153,7 +153,7 @@ def test_the_early_server_serves_nobody_without_the_secret(tmp_path):
     )
 
 
-def test_operations_of_a_loop_turn_travel_as_one_call(tmp_path):
+def test_operations_of_one_event_loop_turn_are_sent_as_one_batch(tmp_path):
     address = f"127.0.0.1:{ports.take()}"
     run(
         f"""
@@ -176,7 +176,7 @@ def test_operations_of_a_loop_turn_travel_as_one_call(tmp_path):
 
 
 @pytest.mark.parametrize("is_old", ["false", "true"], ids=["in parts", "whole"])
-def test_a_large_request_and_its_answer_pass(is_old, tmp_path):
+def test_a_large_request_and_its_response_are_delivered(is_old, tmp_path):
     address = f"127.0.0.1:{ports.take()}"
     run(
         f"""
@@ -193,8 +193,8 @@ def test_a_large_request_and_its_answer_pass(is_old, tmp_path):
     )
 
 
-def test_what_the_other_side_does_not_take_is_refused_and_harms_nobody(tmp_path):
-    """A fiber that was refused while it sent woke itself, and the loop of the process never ended."""
+def test_an_oversized_request_fails_without_affecting_others(tmp_path):
+    """Regression: a fiber whose send was refused woke itself, and the event loop spun forever."""
     address = f"127.0.0.1:{ports.take()}"
     run(
         f"""
@@ -218,7 +218,7 @@ def test_what_the_other_side_does_not_take_is_refused_and_harms_nobody(tmp_path)
     )
 
 
-def test_a_write_whose_answer_is_lost_is_known_as_sent(tmp_path, server):
+def test_a_write_whose_response_is_lost_is_reported_as_sent(tmp_path, server):
     port = ports.take()
     first = server(port)
     script = f"""

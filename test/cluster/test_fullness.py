@@ -1,4 +1,4 @@
-"""Balancing by bytes and load, and what operators see of it."""
+"""Balancing by bytes and by load, and how it is reported to operators."""
 
 import random
 
@@ -9,11 +9,11 @@ from programs import Client, keys_on, refusal, user
 from test_cli import address, run
 
 
-def apart(sizes):
+def imbalance(sizes):
     return (max(sizes) - min(sizes)) * len(sizes) / sum(sizes)
 
 
-def test_twice_the_bytes_in_as_many_buckets_are_evened_out(workshop):
+def test_replicasets_with_equal_buckets_but_unequal_bytes_are_rebalanced(workshop):
     cluster = workshop.cluster(3, bucket_count=600).start().wait_balanced()
     db = cluster[0]
     db.sql(PLAIN)
@@ -26,12 +26,13 @@ def test_twice_the_bytes_in_as_many_buckets_are_evened_out(workshop):
     db.call("balance", "on")
     wait_rest(db)
     assert (
-        apart([held_bytes(instance) + 36 * instance.eval("return box.space.t:len()")[0] for instance in cluster]) < 0.03
+        imbalance([held_bytes(instance) + 36 * instance.eval("return box.space.t:len()")[0] for instance in cluster])
+        < 0.03
     )
     assert db.call("plan")["moves"] == [] and "moves begin above 10%" in db.call("plan")["reasons"][0]
 
 
-def test_a_weight_follows_the_memory_until_it_is_set(workshop):
+def test_a_weight_follows_memtx_memory_unless_set_explicitly(workshop):
     cluster = workshop.cluster(1, memtx_memory=128 * MIB).start()
     db = cluster[0]
     join(cluster, memtx_memory=256 * MIB)
@@ -41,7 +42,7 @@ def test_a_weight_follows_the_memory_until_it_is_set(workshop):
         assert db.replicaset("default_2")["buckets"] == buckets
 
 
-def test_moves_fill_nobody_above_85_percent_and_an_expulsion_that_would_is_refused(workshop):
+def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(workshop):
     cluster = workshop.cluster(1, memtx_memory=1024 * MIB).start()
     db = cluster[0]
     db.sql(PLAIN)
@@ -55,7 +56,7 @@ def test_moves_fill_nobody_above_85_percent_and_an_expulsion_that_would_is_refus
     assert db.sql("SELECT count(*) FROM t") == [[90_000]]
 
 
-def test_moves_leave_a_small_instance_room_for_writes(workshop):
+def test_moves_leave_free_memory_for_writes_on_a_small_instance(workshop):
     cluster = workshop.cluster(2, memtx_memory=64 * MIB).start()
     db = cluster[0]
     db.sql(PLAIN)
@@ -71,7 +72,7 @@ def test_moves_leave_a_small_instance_room_for_writes(workshop):
     assert small.sql("INSERT INTO other SELECT n, repeat('x', 1000) FROM generate_series(1, 1000) AS s(n)") == 1000
 
 
-def test_a_replica_without_memory_says_so_and_copies_anew_when_the_rows_fit(workshop):
+def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(workshop):
     cluster = workshop.cluster(1, replication_factor=2).start()
     db, small = cluster[0], join(cluster, memtx_memory=64 * MIB)
     db.sql(PLAIN)
@@ -85,7 +86,7 @@ def test_a_replica_without_memory_says_so_and_copies_anew_when_the_rows_fit(work
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None
 
 
-def test_hot_buckets_are_exchanged_and_one_that_is_hot_alone_is_named(workshop):
+def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(workshop):
     db = workshop.cluster(2, bucket_count=300).start().wait_balanced()[0]
     db.sql(PLAIN)
     fill(db, 3000, 200)
@@ -97,7 +98,7 @@ def test_hot_buckets_are_exchanged_and_one_that_is_hot_alone_is_named(workshop):
         wait_until(lambda: set(keys) & set(keys_on(db, "default_1", 7)) == {keys[0]}, "the others to leave")
 
 
-def test_a_move_under_way_is_slowed_paused_and_freed(workshop):
+def test_a_running_move_can_be_throttled_paused_and_resumed(workshop):
     cluster = workshop.cluster(1).start()
     db = cluster[0]
     db.sql(BY_TENANT)
@@ -123,21 +124,21 @@ def test_a_move_under_way_is_slowed_paused_and_freed(workshop):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_rows_that_change_and_trade_unique_keys_arrive_as_they_are(workshop, engine):
+def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(workshop, engine):
     db = workshop.cluster(2, bucket_count=2).start().wait_balanced()[0]
     columns = "tenant INT, id INT, seat INT, body TEXT, PRIMARY KEY (tenant, id), UNIQUE (tenant, seat)"
     db.sql(f"CREATE TABLE t ({columns}) USING {engine} DISTRIBUTED BY (tenant)")
     seats, client, dice = {n: n for n in range(3000)}, Client(db), random.Random(1)
     db.call("crud.insert_many", "t", [[1, n, n, "x" * 500] for n in seats])
 
-    def hand_on(number):
+    def reassign_seat(number):
         old, new = dice.choice(list(seats)), (number + 3000) * dice.choice([-1, 1])
         client.call("crud.delete", "t", [1, old])
         seats[new] = seats.pop(old)
         client.call("crud.insert", "t", [1, new, seats[new], "x" * 500])
 
     db.call("balance", 3)
-    with Loop(hand_on):
+    with Loop(reassign_seat):
         for full, empty in [("default_1", "default_2"), ("default_2", "default_1")] * 2:
             db.call("set_weight", full, 1)
             db.call("set_weight", empty, 0)
@@ -145,7 +146,7 @@ def test_rows_that_change_and_trade_unique_keys_arrive_as_they_are(workshop, eng
     assert dict(db.sql("SELECT id, seat FROM t")) == seats
 
 
-def test_a_bucket_of_300_mib_leaves_while_it_is_written_to(workshop):
+def test_a_300_mib_bucket_moves_under_writes(workshop):
     cluster = workshop.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()
     db, client = cluster[0], Client(cluster[0])
     db.sql(BY_TENANT)
@@ -158,7 +159,7 @@ def test_a_bucket_of_300_mib_leaves_while_it_is_written_to(workshop):
     assert db.sql("SELECT count(*) FROM t") == [[75_000 + writer.count]]
 
 
-def test_sizes_outlast_a_restart_under_another_master(workshop):
+def test_bucket_sizes_survive_a_restart_of_the_replicaset(workshop):
     cluster = workshop.cluster(2, replication_factor=2, bucket_count=30).start()
     cluster[0].sql(PLAIN)
     fill(cluster[0], 5000, 1000)
@@ -168,7 +169,7 @@ def test_sizes_outlast_a_restart_under_another_master(workshop):
     wait_until(lambda: 4.9 * MIB < (cluster[0].replicaset("default_1")["bytes"] or 0) < 5.1 * MIB, "the sizes")
 
 
-def test_bad_requests_change_nothing(cluster):
+def test_invalid_placement_requests_change_nothing(cluster):
     db = cluster[0]
     nobody = user(db, "nobody")
     wait_rest(db)

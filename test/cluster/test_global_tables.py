@@ -1,4 +1,5 @@
-"""Every instance has the same rows of a global table, whose space comes by replication and whose rows come by Raft."""
+"""Every instance has the same rows of a global table; its space is created by replication and its rows arrive by
+Raft."""
 
 import subprocess
 import threading
@@ -13,12 +14,12 @@ SECONDS = 8
 
 
 def rows_of(instance, table="g"):
-    """What the instance itself has."""
+    """Returns the rows in the instance's local space."""
     return sorted(tuple(row[:2]) for row in instance.eval(f"return box.space.{table}:select()")[0])
 
 
 def pick_replica(cluster):
-    """A member that is neither the master nor leads Raft."""
+    """Returns a member that is neither the master nor the Raft leader."""
     leader, name = cluster.leader(), cluster[0].status()["replicasets"][0]["name"]
     return next(i for i in cluster if i is not leader and i is not cluster.master_of(name))
 
@@ -30,8 +31,8 @@ def trio(workshop):
     return cluster
 
 
-def test_an_instance_that_was_away_gets_the_rows_of_a_table_made_meanwhile(trio):
-    """It hears of the rows before it has their space."""
+def test_an_offline_instance_catches_up_on_a_new_global_table(trio):
+    """It receives the rows before their space exists."""
     away = pick_replica(trio)
     other = next(i for i in trio if i is not away)
     away.kill()
@@ -45,7 +46,7 @@ def test_an_instance_that_was_away_gets_the_rows_of_a_table_made_meanwhile(trio)
     other.sql("INSERT INTO emptied VALUES (1, 1)")
     other.sql("DELETE FROM g WHERE id < 10")
     away.start()
-    # A query waits for all of them, whichever instance is asked.
+    # A query waits for all three tables, on any instance.
     counts = "SELECT (SELECT count(*) FROM g), (SELECT count(*) FROM empty), (SELECT count(*) FROM emptied)"
     assert wait_until(lambda: away.sql(counts), "an answer") == [[ROWS - 10, 0, 1]]
     trio.wait_whole()
@@ -58,8 +59,8 @@ def test_an_instance_that_was_away_gets_the_rows_of_a_table_made_meanwhile(trio)
     assert rows_of(away) == rows_of(other)
 
 
-def test_an_instance_that_was_away_for_longer_than_the_log_reaches_back_comes_back(trio):
-    """It gets the state of the cluster as a whole, with tables whose spaces it does not have."""
+def test_an_instance_behind_the_compacted_raft_log_gets_global_tables_from_a_snapshot(trio):
+    """The Raft snapshot includes tables whose spaces the instance does not have yet."""
     away = pick_replica(trio)
     other = next(i for i in trio if i is not away)
     other.sql("CREATE TABLE before (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
@@ -79,8 +80,8 @@ def test_an_instance_that_was_away_for_longer_than_the_log_reaches_back_comes_ba
 
 
 @pytest.mark.parametrize("unique", ["", "UNIQUE"])
-def test_all_instances_keep_the_same_rows_while_an_index_comes_and_goes(workshop, unique):
-    """Replicas get the index by replication, sooner or later than the log tells them of it."""
+def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(workshop, unique):
+    """Replicas get the index by replication, either before or after its Raft entry."""
     cluster = workshop.cluster(4, replication_factor=2).start()
     cluster.wait_in_sync()
     asked = cluster[0]
@@ -96,7 +97,7 @@ def test_all_instances_keep_the_same_rows_while_an_index_comes_and_goes(workshop
                 with lock:
                     written[0] += 1
             except tarantool.error.DatabaseError:
-                # A duplicate, or the table was changed.
+                # A duplicate key, or a concurrent schema change.
                 pass
 
     writers = [threading.Thread(target=write, args=(number,)) for number in range(3)]
@@ -121,8 +122,8 @@ def test_all_instances_keep_the_same_rows_while_an_index_comes_and_goes(workshop
     assert all(other == rows[0] for other in rows), [len(other) for other in rows]
 
 
-def test_what_was_written_through_another_instance_is_there_to_be_changed(trio):
-    """Rows are changed where they are read, and reads may be a little behind."""
+def test_a_row_written_through_one_instance_can_be_changed_at_once_through_another(trio):
+    """A change reads its rows from the local copy, which may lag slightly."""
     trio[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     for key in range(200):
         writer, changer = trio[key % 3], trio[(key + 1) % 3]
@@ -135,23 +136,23 @@ def test_what_was_written_through_another_instance_is_there_to_be_changed(trio):
             assert writer.call("crud.delete", "g", key)["rows"] == [[key, 1]]
 
 
-def test_the_status_tells_who_does_not_follow_the_log(workshop, tmp_path):
-    """Any instance tells it, while the one that does not follow still answers and is online."""
+def test_status_reports_an_instance_that_lags_behind_the_raft_log(workshop, tmp_path):
+    """Every instance reports it, while the lagging instance still responds and is Online."""
     cluster = workshop.cluster(3, replication_factor=3)
     for instance in cluster:
         instance.env = {"PICODATA_FAILPOINTS": str(tmp_path / instance.name)}
     cluster.start().wait_in_sync()
-    still, leader = pick_replica(cluster), cluster.leader()
+    stalled, leader = pick_replica(cluster), cluster.leader()
     leader.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
 
     def seen_by(instance):
-        return next(i for i in instance.status()["instances"] if i["name"] == still.name)
+        return next(i for i in instance.status()["instances"] if i["name"] == stalled.name)
 
-    def is_well(instance):
+    def is_healthy(instance):
         return all((i["log_behind"], i["raft_error"]) == (0, None) for i in instance.status()["instances"])
 
-    wait_until(lambda: all(is_well(i) for i in cluster), "everybody to follow")
-    (tmp_path / still.name).write_text("raft.written park 8000")
+    wait_until(lambda: all(is_healthy(i) for i in cluster), "everybody to follow")
+    (tmp_path / stalled.name).write_text("raft.written park 8000")
     for key in range(ROWS):
         leader.sql("INSERT INTO g VALUES (?, ?)", key, key)
     for instance in cluster:
@@ -161,21 +162,21 @@ def test_the_status_tells_who_does_not_follow_the_log(workshop, tmp_path):
         [ROOT / "lua/bin/picodata", "status", f"admin:{PASSWORD}@{leader.address}"],
         env=environment(), capture_output=True, text=True,
     )  # fmt: skip
-    assert status.returncode == 3 and f"{still.name} does not follow the cluster's log, " in status.stdout, status
-    wait_until(lambda: all(is_well(i) for i in cluster), "everybody to follow again")
+    assert status.returncode == 3 and f"{stalled.name} does not follow the cluster's log, " in status.stdout, status
+    wait_until(lambda: all(is_healthy(i) for i in cluster), "everybody to follow again")
 
 
-def test_a_global_table_is_in_memory(trio):
+def test_a_global_table_cannot_use_vinyl(trio):
     with pytest.raises(tarantool.error.DatabaseError, match="can not be on vinyl"):
         trio[0].sql("CREATE TABLE g (id INT PRIMARY KEY) USING vinyl DISTRIBUTED GLOBALLY")
     assert trio[0].status()["leader"]
 
 
-def test_crud_updates_a_column_that_is_younger_than_the_row(workshop):
-    only = workshop.cluster(1).start()[0]
-    only.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
-    only.sql("INSERT INTO g VALUES (1), (2)")
-    only.sql("ALTER TABLE g ADD n INT DEFAULT 5")
-    assert only.call("crud.update", "g", 1, [["+", "n", 1]])["rows"] == [[1, 6]]
-    only.sql("CREATE INDEX by_n ON g (n)")
-    assert only.call("crud.select", "g", [["==", "by_n", 5]])["rows"] == [[2, 5]]
+def test_crud_updates_a_column_added_after_the_row_was_written(workshop):
+    instance = workshop.cluster(1).start()[0]
+    instance.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    instance.sql("INSERT INTO g VALUES (1), (2)")
+    instance.sql("ALTER TABLE g ADD n INT DEFAULT 5")
+    assert instance.call("crud.update", "g", 1, [["+", "n", 1]])["rows"] == [[1, 6]]
+    instance.sql("CREATE INDEX by_n ON g (n)")
+    assert instance.call("crud.select", "g", [["==", "by_n", 5]])["rows"] == [[2, 5]]

@@ -1,4 +1,4 @@
-"""GRANT and REVOKE give and take exactly what they say, and views show only what they select."""
+"""GRANT and REVOKE change exactly the named privileges, and views reveal only the rows that they select."""
 
 import programs
 import pytest
@@ -19,7 +19,7 @@ def db(shared_workshop):
     return cluster[0]
 
 
-def test_admin_revokes_whoever_granted(db):
+def test_admin_can_revoke_a_grant_made_by_any_grantor(db):
     db.sql("CREATE ROLE payroll")
     db.sql("GRANT SELECT ON t TO payroll")
     lead, deputy, leaver = (user(db, name) for name in ("lead", "deputy", "leaver"))
@@ -32,7 +32,7 @@ def test_admin_revokes_whoever_granted(db):
         refusal(DENIED, leaver.sql, "SELECT count(*) FROM t")
 
 
-def test_all_is_as_much_as_the_grantor_may_pass_on(db):
+def test_grant_all_grants_only_what_the_grantor_may_grant(db):
     holder, friend = user(db, "holder", "INSERT ON t"), user(db, "friend")
     refusal(DENIED, holder.sql, "GRANT ALL ON t TO friend")
     db.sql("GRANT SELECT ON t TO holder WITH GRANT OPTION")
@@ -43,7 +43,7 @@ def test_all_is_as_much_as_the_grantor_may_pass_on(db):
     refusal(DENIED, friend.sql, "SELECT * FROM t")
 
 
-def test_all_of_a_kind_of_routine_is_that_kind_only(db):
+def test_a_grant_on_all_functions_or_procedures_covers_only_that_kind(db):
     db.sql("CREATE FUNCTION f(n INT) RETURNS INT LANGUAGE sql AS 'SELECT n'")
     db.sql("CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1'")
     programs.deploy(db, "inn", "role.functions.hello = me")
@@ -84,7 +84,7 @@ def test_a_grant_on_a_deployed_role_covers_its_later_versions(db):
     wait_until(lambda: db.sql("SELECT * FROM _pico_privilege WHERE grantee = 'clerk'") == [], "the grant to go")
 
 
-def test_functions_of_roles_are_granted_once_and_not_to_users_made_by_hand(db):
+def test_role_functions_have_one_tarantool_grant_and_are_denied_to_local_users(db):
     programs.deploy(db, "many", "for n = 1, 20 do role.functions['f' .. n] = me end")
     user(db, "caller")
     grants_of = "return box.space._priv.index.object:count({'function', box.func['many.f1'].id})"
@@ -116,7 +116,7 @@ def test_usage_and_connect_can_be_revoked_from_public(db):
     assert programs.Client(db, "outsider", "long enough").sql("SELECT count(*) FROM t") == [[1]]
 
 
-def test_a_user_without_a_password_can_not_log_in_and_stays_connected(db):
+def test_removing_a_password_blocks_logins_but_keeps_open_connections(db):
     app = user(db, "app")
     for clause in ["PASSWORD NULL", "PASSWORD 'long enough' USING scram-sha-256"]:
         db.sql(f"ALTER USER app {clause}")
@@ -129,7 +129,7 @@ def test_a_user_without_a_password_can_not_log_in_and_stays_connected(db):
     refusal(DENIED, db.sql, "ALTER USER admin PASSWORD NULL")
 
 
-def test_a_user_without_a_password_takes_no_room(workshop):
+def test_a_user_without_a_password_does_not_count_toward_the_user_limit(workshop):
     (db,) = workshop.cluster(1).start().wait_balanced()
     for number in range(25):
         db.sql(f"CREATE USER u{number} PASSWORD 'long enough'")
@@ -137,7 +137,7 @@ def test_a_user_without_a_password_takes_no_room(workshop):
     assert user(db, "one_more").sql("SELECT 1") == [[1]]
 
 
-def test_the_pool_of_a_connector_works_for_any_user(db):
+def test_a_connectors_pool_works_for_an_unprivileged_user(db):
     user(db, "pooled")
     pool = tarantool.ConnectionPool([{"host": db.host, "port": db.port}], user="pooled", password="long enough")
     try:
@@ -160,7 +160,7 @@ def test_drop_owned_drops_all_or_nothing(db):
     db.sql("DROP USER dev")
 
 
-def test_the_owner_of_a_function_does_not_gain_the_rights_of_a_views_owner(db):
+def test_a_function_owner_does_not_gain_the_privileges_of_a_view_owner(db):
     author = user(db, "author", "CREATE ON SCHEMA public", "SELECT ON t")
     author.sql("CREATE FUNCTION theirs() RETURNS INT LANGUAGE sql AS 'SELECT v FROM t'")
     db.sql("CREATE FUNCTION ours() RETURNS INT LANGUAGE sql AS 'SELECT v FROM t'")
@@ -203,14 +203,14 @@ PROBES = [
 
 
 @pytest.mark.parametrize("query", HIDING)
-def test_a_view_hides_rows_in_errors_too(db, reader, query):
+def test_a_view_does_not_leak_hidden_rows_through_errors(db, reader, query):
     db.sql(f"DROP VIEW IF EXISTS shown; CREATE VIEW shown WITH (security_barrier) AS {query}")
     db.sql("GRANT SELECT ON shown TO reader")
     for probe in PROBES:
         assert [row[0] for row in reader.sql(probe)] == [1], probe
 
 
-def test_a_definer_function_hides_rows_in_errors_too(db, reader):
+def test_a_definer_function_does_not_leak_hidden_rows_through_errors(db, reader):
     returns = "RETURNS TABLE (id INT, body TEXT, is_open BOOLEAN) LANGUAGE sql SECURITY DEFINER"
     db.sql(f"CREATE FUNCTION shown_from(k INT) {returns} AS '{JOINED} WHERE d.id >= k ORDER BY d.id'")
     db.sql("GRANT EXECUTE ON FUNCTION shown_from TO reader")
@@ -218,7 +218,7 @@ def test_a_definer_function_hides_rows_in_errors_too(db, reader):
         assert [row[0] for row in reader.sql(probe.replace("shown", "shown_from(0)"))] == [1], probe
 
 
-def test_a_definer_function_that_returns_a_value_hides_rows_in_from(db, reader):
+def test_a_scalar_definer_function_in_from_does_not_leak_hidden_rows(db, reader):
     query = "SELECT d.body FROM doc d JOIN released r ON r.id + 0 = d.id WHERE d.id = k"
     db.sql(f"CREATE FUNCTION body_of(k INT) RETURNS TEXT LANGUAGE sql SECURITY DEFINER AS '{query}'")
     db.sql("GRANT EXECUTE ON FUNCTION body_of TO reader")
@@ -227,13 +227,13 @@ def test_a_definer_function_that_returns_a_value_hides_rows_in_from(db, reader):
 
 
 @pytest.mark.parametrize("explain", ["EXPLAIN", "EXPLAIN ANALYZE"])
-def test_a_plan_shows_no_value_of_a_hidden_row(db, reader, explain):
+def test_explain_does_not_leak_values_of_hidden_rows(db, reader, explain):
     hidden = "(SELECT chr(10) || body FROM doc WHERE id = 2)"
     db.sql(f"""CREATE OR REPLACE VIEW unlike AS SELECT id FROM doc WHERE body <> {hidden};
         CREATE OR REPLACE FUNCTION is_right(guess TEXT) RETURNS BOOLEAN LANGUAGE sql SECURITY DEFINER
         AS 'SELECT guess = {hidden}'""")
-    for right in ["SELECT ON unlike, t", "EXECUTE ON FUNCTION is_right"]:
-        db.sql(f"GRANT {right} TO reader")
+    for privilege in ["SELECT ON unlike, t", "EXECUTE ON FUNCTION is_right"]:
+        db.sql(f"GRANT {privilege} TO reader")
     for query in ["SELECT * FROM unlike", "SELECT is_right(CAST(v AS TEXT)) FROM t"]:
         assert "confidential" in str(db.sql(f"{explain} {query}"))
         plan = str(reader.sql(f"{explain} {query}"))
@@ -241,10 +241,10 @@ def test_a_plan_shows_no_value_of_a_hidden_row(db, reader, explain):
     assert "4242" in str(reader.sql(f"{explain} SELECT id FROM t WHERE v = (SELECT max(v) + 4241 FROM t)"))
 
 
-def test_a_key_is_still_looked_up_through_a_view(db, reader):
+def test_a_key_lookup_through_a_view_has_the_same_scan_for_every_user(db, reader):
     db.sql("CREATE VIEW opened AS SELECT id, body FROM doc WHERE is_open")
     db.sql("GRANT SELECT ON opened TO reader")
     explain = "EXPLAIN SELECT body FROM opened WHERE id = 1 AND CAST(body AS INT) > 5"
-    scans = [[line.strip() for [line] in asks.sql(explain) if "Scan" in line] for asks in (db, reader)]
+    scans = [[line.strip() for [line] in client.sql(explain) if "Scan" in line] for client in (db, reader)]
     assert scans[0] == scans[1] != []
     refusal("UNSUPPORTED", db.sql, "CREATE VIEW invoked WITH (security_invoker = true) AS SELECT 1 AS n")

@@ -1,4 +1,4 @@
-"""Instances serve only members of their cluster, and call only the instance that they mean."""
+"""Instances serve only members of their cluster, and verify the identity of each peer that they call."""
 
 import shutil
 
@@ -14,8 +14,8 @@ NAME_TAKEN = f"refused with {CODES['NAME_TAKEN']}"
 CONFIG = f"refused with {CODES['CONFIG']}"
 
 
-def around_founder(workshop, size, replication_factor=1, **config):
-    """A cluster with rows in which `peers` names only the first instance, as in the README."""
+def start_with_single_peer(workshop, size, replication_factor=1, **config):
+    """Returns a cluster with rows, in which `peers` lists only the first instance, as in the README."""
     cluster = workshop.cluster(size, replication_factor, **config)
     for instance in cluster:
         instance.config["peers"] = [cluster[0].address]
@@ -36,8 +36,8 @@ def entry(asked, instance):
     return {i["name"]: i for i in asked.status()["instances"]}[instance.name]
 
 
-def found_unseen(cluster):
-    """The first instance loses its folder and founds a second cluster while the others can not call it."""
+def bootstrap_second_cluster(cluster):
+    """The first instance loses its folder and bootstraps a second cluster while the others are paused."""
     founder, *others = cluster
     for other in others:
         other.pause()
@@ -51,8 +51,8 @@ def assert_rows_are_refused(asked):
         asked.call("sql", "SELECT count(*) FROM t", [], {"timeout": 1})
 
 
-def test_a_founder_without_its_folder_is_refused_and_its_rows_are_not_served(workshop):
-    cluster = around_founder(workshop, 3)
+def test_the_first_instance_without_its_folder_is_refused_and_its_buckets_are_unserved(workshop):
+    cluster = start_with_single_peer(workshop, 3)
     founder, asked = cluster[0], cluster[1]
     lose_folder(founder)
     assert founder.start().exit_code() == 1
@@ -62,10 +62,10 @@ def test_a_founder_without_its_folder_is_refused_and_its_rows_are_not_served(wor
     assert_rows_are_refused(asked)
 
 
-def test_an_empty_second_cluster_is_dropped_when_the_first_one_calls(workshop):
-    cluster = around_founder(workshop, 3, replication_factor=3)
+def test_an_empty_second_cluster_is_dropped_when_the_original_one_connects(workshop):
+    cluster = start_with_single_peer(workshop, 3, replication_factor=3)
     founder, *others = cluster
-    found_unseen(cluster)
+    bootstrap_second_cluster(cluster)
     for other in others:
         other.resume()
     assert founder.exit_code() == 1
@@ -78,10 +78,10 @@ def test_an_empty_second_cluster_is_dropped_when_the_first_one_calls(workshop):
 
 
 @pytest.mark.parametrize("old", [None, "the founder", "the others"])
-def test_a_second_cluster_with_data_is_kept_apart(workshop, old):
-    """Also while one of the two sides runs a build that does not introduce itself."""
+def test_a_second_cluster_with_data_stays_separate(workshop, old):
+    """Also when one side runs an older build that sends no identity in its handshake."""
     older = {"PICODATA_FORMAT": "6"}
-    cluster = around_founder(workshop, 3, env=older if old else None)
+    cluster = start_with_single_peer(workshop, 3, env=older if old else None)
     founder, *others = cluster
     if old == "the founder":
         for other in others:
@@ -90,7 +90,7 @@ def test_a_second_cluster_with_data_is_kept_apart(workshop, old):
             other.start()
             cluster.wait_whole()
     founder.env = older if old == "the founder" else {}
-    found_unseen(cluster)
+    bootstrap_second_cluster(cluster)
     founder.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     founder.sql("INSERT INTO t VALUES (-1)")
     for other in others:
@@ -107,8 +107,8 @@ def test_a_second_cluster_with_data_is_kept_apart(workshop, old):
     assert [i["name"] for i in founder.status()["instances"]] == [founder.name]
 
 
-def test_an_instance_that_replaces_another_founds_no_cluster(workshop):
-    cluster = around_founder(workshop, 3, replication_factor=3)
+def test_an_instance_with_replaces_never_bootstraps_a_cluster(workshop):
+    cluster = start_with_single_peer(workshop, 3, replication_factor=3)
     founder, cluster_id = cluster[0], cluster[0].status()["cluster_id"]
     lose_folder(founder)
     wait_until(lambda: cluster[1].state_of(founder) == "Offline", "the founder to be missed")
@@ -123,28 +123,28 @@ def test_an_instance_that_replaces_another_founds_no_cluster(workshop):
     assert "`peers` names no member" in alone.log()
 
 
-def test_another_member_at_the_address_is_not_taken_for_the_one_that_is_gone(workshop):
-    cluster = around_founder(workshop, 3)
-    asked, gone = cluster[0], cluster[2]
-    key = gone.eval("return box.space.t:select()[1][2]")[0]
-    gone.kill()
-    wait_until(lambda: asked.state_of(gone) == "Offline", "it to be missed")
-    other = cluster.add(listen=gone.address, peers=[asked.address]).start()
+def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(workshop):
+    cluster = start_with_single_peer(workshop, 3)
+    asked, dead = cluster[0], cluster[2]
+    key = dead.eval("return box.space.t:select()[1][2]")[0]
+    dead.kill()
+    wait_until(lambda: asked.state_of(dead) == "Offline", "it to be missed")
+    other = cluster.add(listen=dead.address, peers=[asked.address]).start()
     wait_until(lambda: asked.state_of(other) == "Online", "the newcomer")
     message = refusal("TIMEOUT", asked.call, "crud.get", "t", key, {"timeout": 0.5})
     assert "another instance than the one in the catalog" in message or "has no master" in message
-    assert asked.state_of(gone) == "Offline"
+    assert asked.state_of(dead) == "Offline"
 
 
-def test_a_caller_that_has_not_introduced_itself_is_not_served(cluster):
+def test_peer_functions_refuse_a_caller_without_a_handshake(cluster):
     wait_until(lambda: cluster[0].status()["format"] >= 7, "the format")
     connection = cluster[0].connect("pico_service", PASSWORD)
     for function in ("raft", "batch", "report", "propose", "copy_begin", "log_end"):
         assert "serves only callers" in refusal("NOT_READY", connection.call, f"picodata.peer.{function}", ())
 
 
-def test_an_address_of_a_running_member_is_refused(cluster, workshop, monkeypatch):
-    """Also when the script computes for longer than the check may take, before it calls `picodata.start`."""
+def test_joining_with_the_address_of_a_running_member_is_refused(cluster, workshop, monkeypatch):
+    """Also when the script runs longer than the check's timeout before it calls `picodata.start`."""
     monkeypatch.setattr(harness, "START", "while os.clock() < 1 do end " + harness.START)
     options = {"cluster": "test", "peers": cluster.peers, "advertise": cluster[1].address}
     newcomer = workshop.instance(name="new", **options)
@@ -154,7 +154,7 @@ def test_an_address_of_a_running_member_is_refused(cluster, workshop, monkeypatc
 
 
 @pytest.mark.parametrize("size", [1, 2])
-def test_peers_may_spell_an_address_in_another_way(workshop, size):
+def test_peers_may_use_another_name_for_the_same_address(workshop, size):
     numbers = [ports.take() for _ in range(size)]
     cluster = workshop.cluster(0)
     cluster.peers = [f"127.0.0.1:{port}" for port in numbers]

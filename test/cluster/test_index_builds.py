@@ -1,11 +1,11 @@
-"""Indexes that are built beside writes which fail have exactly the rows of their tables."""
+"""An index built concurrently with writes that roll back contains exactly the rows of its table."""
 
 import pytest
 import tarantool
 
 ROWS = 100_000
-# Runs a function in every turn of the event loop in which an index of t is being built, while a statement builds it.
-BESIDE_BUILD = """
+# Runs a statement that builds an index of t, and runs a write in every event loop turn during the build.
+WRITE_DURING_BUILD = """
     local text, write = ...
     local picodata, fiber, is_over, turns = require('picodata'), require('fiber'), false, 0
     write = loadstring('local picodata, row = ... ' .. write)
@@ -30,11 +30,11 @@ KEY = "{row[1], row.id, 1}"
 
 
 @pytest.fixture
-def only(workshop):
-    only = workshop.cluster(1).start()[0]
-    only.sql("CREATE TABLE t (id INT, part INT, v INT CHECK (v > 0), PRIMARY KEY (id, part)) DISTRIBUTED BY (id)")
-    only.sql(f"INSERT INTO t SELECT n, 1, n FROM generate_series(1, {ROWS}) g (n)")
-    return only
+def instance(workshop):
+    instance = workshop.cluster(1).start()[0]
+    instance.sql("CREATE TABLE t (id INT, part INT, v INT CHECK (v > 0), PRIMARY KEY (id, part)) DISTRIBUTED BY (id)")
+    instance.sql(f"INSERT INTO t SELECT n, 1, n FROM generate_series(1, {ROWS}) g (n)")
+    return instance
 
 
 @pytest.mark.parametrize(
@@ -51,40 +51,44 @@ def only(workshop):
     ],
     ids=["update", "insert", "delete", "update that yields", "delete that yields", "box.rollback", "savepoint"],
 )
-def test_writes_that_are_taken_back_leave_nothing_in_it(only, write):
-    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", write)
+def test_rolled_back_writes_leave_no_entries_in_the_new_index(instance, write):
+    instance.eval(WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", write)
     in_order = "return box.space.t.index.by_v:pairs():enumerate():all(function(n, row) return row.v == n end)"
-    assert only.eval(f"{in_order}, box.space.t.index.by_v:len(), box.space.t:len()") == [True, ROWS, ROWS]
+    assert instance.eval(f"{in_order}, box.space.t.index.by_v:len(), box.space.t:len()") == [True, ROWS, ROWS]
 
 
-def test_a_duplicate_among_other_writes_keeps_a_unique_one_from_being_made(only):
+def test_a_duplicate_written_during_the_build_fails_a_unique_index(instance):
     write = "if row.part == 1 then picodata.crud.insert_many('t', {{row.id, 0, row.v}, {row.id, -1, row.v + 1}}) end"
     with pytest.raises(tarantool.error.DatabaseError, match="undone"):
-        only.eval(BESIDE_BUILD, "CREATE UNIQUE INDEX once ON t (id, v)", write)
+        instance.eval(WRITE_DURING_BUILD, "CREATE UNIQUE INDEX once ON t (id, v)", write)
 
 
-def test_writes_that_commit_do_not_make_it_be_built_again(only):
-    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', {row.id, 1}, {{'+', 'v', 1}})")
-    assert "was rolled back" not in only.log()
-    assert only.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
+def test_committed_writes_do_not_restart_the_build(instance):
+    instance.eval(
+        WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', {row.id, 1}, {{'+', 'v', 1}})"
+    )
+    assert "was rolled back" not in instance.log()
+    assert instance.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
 
 
 def test_constant_updates_of_a_global_table_do_not_prevent_an_index(workshop):
     """Each update of a global table is first tried locally and rolled back."""
-    only = workshop.cluster(1).start()[0]
-    only.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
-    only.sql("INSERT INTO t SELECT n, n FROM generate_series(1, 10000) g (n)")
-    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', row.id, {{'+', 'v', 1}})")
-    assert "was rolled back" not in only.log()
-    assert only.eval("return box.space.t.index.by_v:len()") == [10000]
+    instance = workshop.cluster(1).start()[0]
+    instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
+    instance.sql("INSERT INTO t SELECT n, n FROM generate_series(1, 10000) g (n)")
+    instance.eval(
+        WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", "picodata.crud.update('t', row.id, {{'+', 'v', 1}})"
+    )
+    assert "was rolled back" not in instance.log()
+    assert instance.eval("return box.space.t.index.by_v:len()") == [10000]
 
 
-def test_a_write_that_the_log_refuses_leaves_nothing_in_it(workshop):
+def test_a_write_that_fails_in_the_wal_leaves_no_entry_in_the_new_index(workshop):
     cluster = workshop.cluster(1)
     cluster[0].prefix = ["env", "--ignore-signal=XFSZ"]
-    only = cluster.start()[0]
-    only.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
-    only.sql(f"INSERT INTO t SELECT n, n FROM generate_series(1, {ROWS}) g (n)")
+    instance = cluster.start()[0]
+    instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    instance.sql(f"INSERT INTO t SELECT n, n FROM generate_series(1, {ROWS}) g (n)")
     # No file may grow while this one write is committed.
     write = f"""{ONCE}
         local ffi, FILE_SIZE = require('ffi'), 1
@@ -92,6 +96,6 @@ def test_a_write_that_the_log_refuses_leaves_nothing_in_it(workshop):
         ffi.C.setrlimit(FILE_SIZE, ffi.new('int64_t[2]', 1, -1))
         rawset(_G, 'is_written', pcall(picodata.crud.update, 't', row.id, {{{{'=', 'v', -1}}}}))
         ffi.C.setrlimit(FILE_SIZE, ffi.new('int64_t[2]', -1, -1))"""
-    only.eval(BESIDE_BUILD, "CREATE INDEX by_v ON t (v)", write)
+    instance.eval(WRITE_DURING_BUILD, "CREATE INDEX by_v ON t (v)", write)
     in_order = "box.space.t.index.by_v:pairs():enumerate():all(function(n, row) return row.v == n end)"
-    assert only.eval(f"return is_written, {in_order}, box.space.t.index.by_v:len()") == [False, True, ROWS]
+    assert instance.eval(f"return is_written, {in_order}, box.space.t.index.by_v:len()") == [False, True, ROWS]

@@ -1,11 +1,12 @@
-"""What is really in Tarantool: `status` compares it with the catalog, and masters mend what holds no rows."""
+"""`status` compares Tarantool's actual schema with the catalog, and masters repair differences that involve no
+rows."""
 
 import pytest
 import tarantool
 from harness import wait_until
 
 CORRUPTED = "20401"
-BY_HAND = {
+MANUAL_CHANGES = {
     "index by_page of visits is missing": "box.space.visits.index.by_page:drop()",
     "index by_page of visits differs": "box.space.visits.index.by_page:alter({parts = {{2, 'integer'}}})",
     "index more of visits is not in the catalog": "box.space.visits:create_index('more', {parts = {2, 'integer'}})",
@@ -26,11 +27,11 @@ def shop(cluster):
     return cluster
 
 
-@pytest.mark.parametrize("difference", BY_HAND)
-def test_what_holds_no_rows_is_mended(shop, difference):
+@pytest.mark.parametrize("difference", MANUAL_CHANGES)
+def test_manual_changes_to_indexes_users_and_functions_are_repaired(shop, difference):
     _, master, replica, _ = shop.pick()
     logged = len(master.log())
-    master.eval(BY_HAND[difference])
+    master.eval(MANUAL_CHANGES[difference])
     wait_until(lambda: f"schema: {difference}" in master.log()[logged:], "the difference in the log")
     wait_until(lambda: not master.status()["differs"], "it to be mended")
     shop.wait_one_schema()
@@ -40,7 +41,7 @@ def test_what_holds_no_rows_is_mended(shop, difference):
         app.eval("return 1")
 
 
-def test_what_can_not_be_mended_is_shown_everywhere(shop):
+def test_an_unrepairable_difference_is_reported_by_every_instance(shop):
     _, master, replica, other = shop.pick()
     other.sql("CREATE TABLE pairs (a INT, b INT, PRIMARY KEY (a, b), CONSTRAINT once UNIQUE (a)) DISTRIBUTED BY (a)")
     master.eval("local s = box.space.pairs s.index.once:drop() s:insert{1, 1, 1} s:insert{1, 1, 2}")
@@ -52,7 +53,7 @@ def test_what_can_not_be_mended_is_shown_everywhere(shop):
     shop.wait_one_schema()
 
 
-def test_users_made_by_hand_are_shown(shop):
+def test_users_created_directly_in_tarantool_are_reported(shop):
     _, master, replica, other = shop.pick()
     master.eval("box.schema.user.create('legacy')")
     wanted = {i.name: ["legacy"] if i in (master, replica) else [] for i in shop}
@@ -60,7 +61,7 @@ def test_users_made_by_hand_are_shown(shop):
 
 
 @pytest.mark.parametrize("kind", ["", "DISTRIBUTED GLOBALLY"])
-def test_a_lost_table_is_refused_until_the_loss_is_accepted(workshop, kind):
+def test_a_table_that_lost_its_space_is_unusable_until_truncated(workshop, kind):
     cluster = workshop.pairs()
     name, master, replica, other = cluster.pick()
     master.sql(f"CREATE TABLE gone (id INT PRIMARY KEY) {kind}")
@@ -68,7 +69,7 @@ def test_a_lost_table_is_refused_until_the_loss_is_accepted(workshop, kind):
     [key] = master.eval("local key = box.space.gone.index[0]:min().id box.space.gone:drop() return key")
     wanted = sorted(f"{i.name}: table gone has lost its space, with its rows" for i in (master, replica))
     wait_until(lambda: other.status()["differs"] == wanted, "the loss to be told")
-    # Neither another schema change nor another master makes it anew.
+    # Neither another schema change nor a switchover recreates the space.
     other.sql("ALTER TABLE t ADD a INT, ADD b INT")
     other.call("switchover", name)
     for call in [
@@ -86,7 +87,7 @@ def test_a_lost_table_is_refused_until_the_loss_is_accepted(workshop, kind):
     cluster.wait_one_schema()
 
 
-def test_a_space_made_by_hand_stays_though_a_table_wanted_its_id(shop):
+def test_a_manually_created_space_survives_an_id_collision_with_a_new_table(shop):
     _, master, _, other = shop.pick()
     other.sql("CREATE TABLE last (id INT PRIMARY KEY)")
     master.eval("box.schema.space.create('own', {id = box.space.last.id + 1}):create_index('pk') box.space.own:put{1}")

@@ -1,4 +1,4 @@
-"""The checker itself: what it must accept, and what it must find."""
+"""Tests of the linearizability checker: histories that it must accept and histories that it must reject."""
 
 import itertools
 import math
@@ -15,27 +15,27 @@ def write(value, begin, end=math.inf):
     return Operation(WRITE, value, begin, end)
 
 
-def test_one_after_the_other():
+def test_sequential_reads_must_see_the_latest_write():
     assert is_linearizable([])
     assert is_linearizable([write(1, 0, 1), read(1, 2, 3), write(2, 4, 5), read(2, 6, 7)])
     assert not is_linearizable([write(1, 0, 1), read(None, 2, 3)])
     assert not is_linearizable([write(1, 0, 1), write(2, 2, 3), read(1, 4, 5)])
 
 
-def test_operations_that_overlap_take_place_in_either_order():
+def test_overlapping_operations_may_take_effect_in_either_order():
     assert is_linearizable([write(1, 0, 10), read(1, 1, 2), read(1, 3, 4)])
     assert is_linearizable([write(1, 0, 10), read(None, 1, 2), read(1, 3, 4)])
     assert not is_linearizable([write(1, 0, 10), read(1, 1, 2), read(None, 3, 4)])
     assert not is_linearizable([write(1, 0, 3), write(2, 0, 3), read(1, 4, 5), read(2, 6, 7)])
 
 
-def test_a_write_of_unknown_outcome_may_take_place_late_or_never():
+def test_a_write_with_an_unknown_outcome_may_take_effect_late_or_never():
     assert is_linearizable([write(1, 0), read(None, 1, 2), read(None, 3, 4)])
     assert is_linearizable([write(1, 0), read(None, 1, 2), read(1, 3, 4)])
     assert not is_linearizable([write(1, 0), read(1, 1, 2), read(None, 3, 4)])
 
 
-def test_compare_and_set():
+def test_compare_and_set_must_match_the_current_value():
     def cas(expected, value, begin, end, done=True):
         return Operation(CAS, value, begin, end, expected, done)
 
@@ -46,8 +46,8 @@ def test_compare_and_set():
     assert is_linearizable([write(1, 0, 1), cas(1, 2, 2, math.inf), read(1, 3, 4), read(2, 5, 6)])
 
 
-def is_linearizable_by_trying(history):
-    """The same by all orders, for histories of a handful of operations."""
+def is_linearizable_by_brute_force(history):
+    """Checks by trying every order; only for histories of a few operations."""
     for size in range(len(history) + 1):
         for order in itertools.permutations(history, size):
             if any(o.end != math.inf and o not in order for o in history):
@@ -66,7 +66,7 @@ def is_linearizable_by_trying(history):
     return False
 
 
-def test_it_agrees_with_trying_all_orders():
+def test_the_checker_agrees_with_brute_force():
     dice = random.Random(7)
     verdicts = set()
     for _ in range(400):
@@ -79,13 +79,13 @@ def test_it_agrees_with_trying_all_orders():
                 continue
             value = dice.choice([None, 0, 1, 2]) if kind == READ else number % 3
             history.append(Operation(kind, value, begin + number / 100, end + number / 100))
-        expected = is_linearizable_by_trying(history)
+        expected = is_linearizable_by_brute_force(history)
         assert is_linearizable(history) == expected, history
         verdicts.add(expected)
     assert verdicts == {True, False}
 
 
-def test_a_long_history_takes_no_time():
+def test_a_long_history_is_checked_quickly():
     history = [write(0, 0, 0.5)]
     for i in range(1, 1500):
         history.append(write(i, i, i + 1.5))

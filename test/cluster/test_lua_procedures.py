@@ -42,13 +42,13 @@ def procedure(cluster, body, head="t()"):
     cluster[0].sql(f"CREATE OR REPLACE PROCEDURE {head} LANGUAGE lua AS $$ {body} $$")
 
 
-def test_it_runs_where_its_rows_are_and_pays_once(bank):
+def test_a_procedure_runs_on_its_keys_replicaset_and_commits_atomically(bank):
     for number, instance in enumerate([*bank, *bank], start=1):
         assert instance.sql("CALL lua_pay(?, 10, 11, 25)", number) == [['{"left":75}']]
         assert balances(instance, number) == [75, 25]
         code, message = error(instance, "CALL lua_pay(?, 10, 11, 76)", number)[:2]
         assert (code, "account 10 has too little" in message) == (PROCEDURE, True), message
-    # The condition of the table holds too, and undoes the other half.
+    # The table's CHECK constraint applies too, and its failure rolls back the first update.
     body = """picodata.atomic(function()
         picodata.crud.update('accounts', {b, 11}, {{'+', 'balance', 1000}})
         picodata.crud.update('accounts', {b, 10}, {{'-', 'balance', 1000}}) end)"""
@@ -57,7 +57,7 @@ def test_it_runs_where_its_rows_are_and_pays_once(bank):
     assert balances(bank[0], 1) == [75, 25]
 
 
-def test_two_that_pay_at_once_see_one_another(bank):
+def test_concurrent_atomic_payments_do_not_overdraw(bank):
     bank[0].sql("UPDATE accounts SET balance = 50 WHERE id = 10")
     bank[0].sql("UPDATE accounts SET balance = 0 WHERE id = 11")
 
@@ -74,7 +74,7 @@ def test_two_that_pay_at_once_see_one_another(bank):
     assert balances(bank[0], 7) == [0, 50]
 
 
-def test_its_answer_is_rows_or_json(bank):
+def test_a_procedure_returns_rows_or_json(bank):
     procedure(bank, "return {{1, 'a'}, {n}, {nil, 'c'}}", "rows_of(n INT DEFAULT 7) RETURNS TABLE (a INT, b TEXT)")
     for instance in bank:
         assert instance.sql("CALL rows_of()") == [[1, "a"], [7, None], [None, "c"]]
@@ -111,9 +111,9 @@ def test_its_answer_is_rows_or_json(bank):
         ("picodata.set_setting('sql_timeout_s', 1)", "can not be called within"),
     ],
 )
-def test_what_is_no_transaction_leaves_nothing_behind(bank, body, said):
+def test_an_operation_not_allowed_in_atomic_fails_and_writes_nothing(bank, body, said):
     before = [balances(bank[0], number) for number in range(1, 9)]
-    # Also when the function does not care.
+    # Also when the function catches the error.
     for inner in (body, f"pcall(function() {body} end)"):
         text = f"picodata.atomic(function() {inner} end)"
         bank[0].sql(f"CREATE OR REPLACE PROCEDURE t(b INT) LANGUAGE lua ON TABLE accounts (b) AS $$ {text} $$")
@@ -127,14 +127,14 @@ def test_what_is_no_transaction_leaves_nothing_behind(bank, body, said):
         assert bank[0].sql("SELECT rate FROM rates") == [[3]]
 
 
-def test_global_tables_can_be_read(bank):
+def test_global_tables_can_be_read_inside_atomic(bank):
     body = "return picodata.atomic(function() return picodata.crud.get('rates', 'a').rows[1][2] end)"
     bank[0].sql(f"CREATE OR REPLACE PROCEDURE t(b INT) LANGUAGE lua ON TABLE accounts (b) AS $$ {body} $$")
     assert [bank[0].sql("CALL t(?)", number) for number in range(1, 5)] == [[["3"]]] * 4
 
 
-def test_what_has_begun_is_never_run_again_by_itself(bank):
-    # 20005 is NOT_READY, which can be tried again where nothing was done.
+def test_a_procedure_that_has_started_is_never_retried_automatically(bank):
+    # 20005 is NOT_READY, which is normally retried because it means that nothing was done.
     count = "local outside = getmetatable(_G) and getmetatable(_G).__index or _G outside.begun = (begun or 0) + 1"
     raises = count + " box.error({code = 20005, reason = 'not yet'})"
     procedure(bank, raises)
@@ -150,7 +150,7 @@ def test_what_has_begun_is_never_run_again_by_itself(bank):
     assert sum(instance.eval("return begun or 0")[0] for instance in bank) == 3
 
 
-def test_its_time_can_be_over(bank):
+def test_a_procedure_is_interrupted_at_its_timeout(bank):
     body = "outside.gone_on = false pcall(require('fiber').sleep, 5) outside.gone_on = true"
     procedure(bank, "local outside = getmetatable(_G).__index " + body)
     started = time.monotonic()
@@ -164,7 +164,7 @@ def test_its_time_can_be_over(bank):
     assert bank[0].eval("return gone_on")[0] is False
 
 
-def test_many_that_wait_do_not_keep_others_from_working(bank):
+def test_many_sleeping_procedures_do_not_block_other_requests(bank):
     procedure(bank, "picodata.sql('SELECT count(*) FROM accounts') require('fiber').sleep(0.3) return 1")
 
     connections = [bank[0].connect(timeout_s=120) for _ in range(600)]
@@ -175,7 +175,7 @@ def test_many_that_wait_do_not_keep_others_from_working(bank):
     assert bank[0].sql("DELETE FROM accounts WHERE id = 99") == 8
 
 
-def test_there_is_a_bound_on_those_that_wait(bank):
+def test_the_number_of_concurrent_procedures_is_limited(bank):
     procedure(bank, "require('fiber').sleep(0.5)")
     count = """
         local fiber, picodata, refused = require('fiber'), require('picodata'), 0
@@ -192,19 +192,19 @@ def test_there_is_a_bound_on_those_that_wait(bank):
     assert bank[0].eval(count)[0] == 10
 
 
-def test_one_that_lets_nobody_run_is_ended(bank):
+def test_a_procedure_that_never_yields_is_interrupted(bank):
     bank[0].call("set_setting", "lua_busy_max_ms", 50)
     for body in ("while true do end", "while true do pcall(function() while true do end end) end"):
         procedure(bank, body)
         code, message = error(bank[0], "CALL t()")[:2]
         assert (code, "let nobody else run" in message) == (LIMIT_EXCEEDED, True), message
-    # One that gives way may take longer.
+    # A procedure that yields may run longer.
     procedure(bank, "for _ = 1, 30 do for _ = 1, 1e5 do end require('fiber').sleep(0.005) end return 1")
     assert bank[0].sql("CALL t()") == [["1"]]
     bank[0].call("set_setting", "lua_busy_max_ms", None)
 
 
-def test_only_admin_makes_and_owns_it_and_others_may_call_it(bank):
+def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(bank):
     bank[0].sql(f"CREATE USER caller PASSWORD '{PASSWORD}'")
     bank[0].sql("GRANT CREATE ON SCHEMA public TO caller")
     bank[0].sql("CREATE ROLE keeper")
@@ -218,7 +218,7 @@ def test_only_admin_makes_and_owns_it_and_others_may_call_it(bank):
     assert error(bank[0], "ALTER PROCEDURE t OWNER TO caller")[0] == ACCESS_DENIED
     assert refused(caller, "CALL t()")
     bank[0].sql("GRANT EXECUTE ON PROCEDURE t TO caller")
-    # What it does through picodata is judged by the caller's rights, or by its owner's.
+    # Its calls to picodata use the caller's privileges, or the owner's with SECURITY DEFINER.
     assert refused(caller, "CALL t()")
     procedure(bank, "return picodata.crud.get('rates', 'a').rows[1][2]", "t() SECURITY DEFINER")
     assert sql(caller, "CALL t()") == [["3"]]
@@ -242,12 +242,12 @@ def test_only_admin_makes_and_owns_it_and_others_may_call_it(bank):
         ("CREATE PROCEDURE bad() LANGUAGE plpgsql AS $$ BEGIN CALL lua_pay(1,1,1,1); DELETE FROM rates; END $$", "Lua"),
     ],
 )
-def test_what_makes_no_sense_is_refused(bank, text, said):
+def test_an_invalid_lua_procedure_definition_is_refused(bank, text, said):
     assert said in " ".join(str(part) for part in error(bank[0], text))
     assert "no procedure" in error(bank[0], "CALL bad()")[1]
 
 
-def test_an_answer_has_a_bound(workshop):
+def test_the_size_of_a_procedures_result_is_limited(workshop):
     cluster = workshop.cluster(1).start()
     procedure(cluster, "return large")
     cluster[0].eval("large = ('x'):rep(1e8)")

@@ -1,4 +1,4 @@
-"""With the majority of the voters gone, what could be wrong is refused; an operator can have the others go on."""
+"""Without a majority of voters, unsafe requests are refused; `recover` lets the surviving instances continue."""
 
 import contextlib
 
@@ -8,12 +8,12 @@ from harness import wait_until
 
 ARGUMENT, TIMEOUT, UNKNOWN, CONFLICT = 20002, 20201, 20202, 20300
 NO_LEADER, NO_MASTER, UNREACHABLE = 20301, 20302, 20305
-NOBODY = {NO_MASTER, UNREACHABLE, TIMEOUT}
+UNAVAILABLE = {NO_MASTER, UNREACHABLE, TIMEOUT}
 ROWS = 1000
 
 
 def code_of(instance, function, *args):
-    """The code of a refusal; None when there was none."""
+    """Returns the error code of a call, or None if it succeeds."""
     try:
         instance.call(function, *args)
     except tarantool.error.DatabaseError as error:
@@ -22,7 +22,7 @@ def code_of(instance, function, *args):
 
 
 def refused(instance, function, *args):
-    """The code and the message of a refusal."""
+    """Asserts that a call fails, and returns the error's code and message."""
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         instance.call(function, *args)
     return raised.value.args[0], raised.value.args[1]
@@ -52,34 +52,34 @@ def voters(cluster):
     return {i["name"] for i in cluster[0].status()["instances"] if i["voter"]}
 
 
-def homes(cluster):
+def replicasets_by_instance(cluster):
     return {i["name"]: i["replicaset"] for i in cluster[0].status()["instances"]}
 
 
 def lose(cluster, names):
-    # All at once: a leader that outlives the first of them has another instance vote in its place.
+    # Pause them all first: otherwise the leader could promote another voter in place of the first one killed.
     for name in names:
         cluster.by_name(name).pause()
     for name in names:
         cluster.by_name(name).kill()
-    left = [i for i in cluster if i.name not in names]
-    for instance in left:
+    survivors = [i for i in cluster if i.name not in names]
+    for instance in survivors:
         wait_until(lambda i=instance: i.status()["leader"] is None, "the leader to be missed")
-    return left
+    return survivors
 
 
 def one_voter_of_each(cluster):
-    """Two voters of different replicasets: the majority, and yet the last copy of no row."""
-    homes_of = homes(cluster)
+    """Returns two voters from different replicasets: a majority whose loss still leaves a copy of every row."""
+    replicaset_of = replicasets_by_instance(cluster)
     first, *others = sorted(voters(cluster))
-    return {first, next(name for name in others if homes_of[name] != homes_of[first])}
+    return {first, next(name for name in others if replicaset_of[name] != replicaset_of[first])}
 
 
-def recover(left, lost):
-    """Has the survivor with the longest log go on, once it has noticed that the others are gone; returns the plan."""
+def recover(survivors, lost):
+    """Retries `recover` on the survivors until the one with the longest log accepts it. Returns the plan."""
 
     def attempt():
-        for instance in left:
+        for instance in survivors:
             with contextlib.suppress(tarantool.error.DatabaseError):
                 plan = instance.call("recover", {"lost": sorted(lost)})
                 instance.call("recover", {"lost": sorted(lost), "confirm": plan["confirm"]})
@@ -90,20 +90,20 @@ def recover(left, lost):
     return wait_until(attempt, "a survivor that may go on")
 
 
-def test_without_a_majority_nothing_is_promised_and_nothing_made_up(cluster):
-    left = lose(cluster, one_voter_of_each(cluster))
-    for instance in left:
+def test_without_a_majority_reads_writes_and_ddl_are_refused(cluster):
+    survivors = lose(cluster, one_voter_of_each(cluster))
+    for instance in survivors:
         # The master has no lease, or is among the lost.
-        wait_until(lambda i=instance: code_of(i, "crud.replace", "t", [1, 2]) in NOBODY, "the lease to be over")
-        assert code_of(instance, "crud.get", "t", 1) in NOBODY
+        wait_until(lambda i=instance: code_of(i, "crud.replace", "t", [1, 2]) in UNAVAILABLE, "the lease to be over")
+        assert code_of(instance, "crud.get", "t", 1) in UNAVAILABLE
         code, _ = refused(instance, "sql", "CREATE TABLE u (id INT PRIMARY KEY)", [], {"timeout": 3})
-        # Whether a leader that was there just before has taken it is not known.
+        # The outcome is unknown if the request reached the leader just before it died.
         assert code in (NO_LEADER, TIMEOUT, UNKNOWN)
         assert refused(instance, "set_setting", "min_in_sync", 1)[0] == NO_LEADER
         assert len(instance.status()["instances"]) == 4, "what it knows of the cluster is told"
 
 
-def test_a_learner_misses_a_leader_that_is_silent_and_has_not_closed_its_connections(workshop):
+def test_a_learner_detects_a_hung_leader_whose_connections_stay_open(workshop):
     cluster = workshop.cluster(2).start()
     leader = cluster.leader()
     learner = next(i for i in cluster if i is not leader)
@@ -115,13 +115,13 @@ def test_a_learner_misses_a_leader_that_is_silent_and_has_not_closed_its_connect
     wait_until(lambda: learner.status()["leader"] == leader.name, "the leader to be heard again")
 
 
-def test_the_survivors_go_on_with_every_acknowledged_row_and_the_lost_stay_out(cluster):
+def test_recovery_keeps_every_acknowledged_row_and_expels_the_lost_instances(cluster):
     lost = one_voter_of_each(cluster)
-    left = lose(cluster, lost)
-    plan = recover(left, lost)
+    survivors = lose(cluster, lost)
+    plan = recover(survivors, lost)
     assert plan["behind"] == [] and plan["gone"] == [] and "no row is lost" in plan["summary"]
-    asked = left[0]
-    for instance in left:
+    asked = survivors[0]
+    for instance in survivors:
         wait_until(lambda i=instance: i.status()["leader"] is not None, "a leader")
     wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
     assert asked.sql("SELECT sum(v) FROM g") == [[30]]
@@ -137,75 +137,77 @@ def test_the_survivors_go_on_with_every_acknowledged_row_and_the_lost_stay_out(c
     cluster.wait_on(new, lambda i: i.sql("SELECT count(*) FROM t") == [[ROWS]], "a newcomer to serve")
 
 
-def test_a_replicaset_that_is_gone_leaves_its_buckets_empty(cluster):
-    homes_of, votes = homes(cluster), voters(cluster)
-    gone = next(r for r in set(homes_of.values()) if sum(homes_of[name] == r for name in votes) == 2)
-    lost = {name for name, home in homes_of.items() if home == gone}
-    kept = sum(cluster.master_of(r).eval("return box.space.t:count()")[0] for r in set(homes_of.values()) if r != gone)
-    left = lose(cluster, lost)
-    plan = recover(left, lost)
+def test_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(cluster):
+    replicaset_of, votes = replicasets_by_instance(cluster), voters(cluster)
+    gone = next(r for r in set(replicaset_of.values()) if sum(replicaset_of[name] == r for name in votes) == 2)
+    lost = {name for name, home in replicaset_of.items() if home == gone}
+    kept = sum(
+        cluster.master_of(r).eval("return box.space.t:count()")[0] for r in set(replicaset_of.values()) if r != gone
+    )
+    survivors = lose(cluster, lost)
+    plan = recover(survivors, lost)
     assert plan["gone"] == [gone] and "with all rows" in plan["summary"]
-    asked = left[0]
+    asked = survivors[0]
     wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
     asked.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
     assert asked.sql("SELECT count(*) FROM t") == [[ROWS]]
 
 
-def test_recovery_is_refused_where_it_would_do_harm(cluster):
+def test_unsafe_recovery_requests_are_refused(cluster):
     asked = cluster[0]
     lost = one_voter_of_each(cluster)
     code, message = refused(asked, "recover", {"lost": sorted(lost - {asked.name})})
     assert code == ARGUMENT and "majority" in message
     assert refused(asked, "recover", {"lose": ["i2"]})[0] == ARGUMENT
-    left = lose(cluster, lost)
-    one, other = left
+    survivors = lose(cluster, lost)
+    one, other = survivors
     code, message = refused(one, "recover", {"lost": sorted(lost | {other.name})})
     assert code == ARGUMENT and "answers" in message
     code, message = refused(one, "recover", {"lost": sorted(lost)[:1]})
     assert code == UNREACHABLE and sorted(lost)[1] in message
     assert refused(one, "recover", {"lost": [*lost, "nobody"]})[0] == 20309
     assert refused(one, "recover", {"lost": [one.name]})[0] == ARGUMENT
-    codes = {refused(i, "recover", {"lost": sorted(lost), "confirm": "yes"})[0] for i in left}
+    codes = {refused(i, "recover", {"lost": sorted(lost), "confirm": "yes"})[0] for i in survivors}
     assert CONFLICT in codes and codes <= {CONFLICT, ARGUMENT}, "one has the longer log, or both are equal"
-    assert all(i.status()["leader"] is None for i in left), "nothing was done"
+    assert all(i.status()["leader"] is None for i in survivors), "nothing was done"
 
 
 @pytest.mark.parametrize("point", ["recover.written"])
-def test_a_death_in_the_middle_leaves_all_done_or_nothing(cluster, failpoint, point):
+def test_a_crash_during_recovery_applies_all_of_it_or_none(cluster, failpoint, point):
     lost = one_voter_of_each(cluster)
-    left = lose(cluster, lost)
+    survivors = lose(cluster, lost)
     failpoint.write_text(f"{point} exit")
     with contextlib.suppress(tarantool.error.Error, OSError, AssertionError):
-        recover(left, lost)
+        recover(survivors, lost)
     assert not failpoint.exists()
-    dead = next(i for i in left if not i.is_running())
+    dead = next(i for i in survivors if not i.is_running())
     dead.disconnect()
     dead.start()
     if point == "recover.writing":
         wait_until(lambda: code_of(dead, "recover", {"lost": [dead.name]}) == ARGUMENT, "it to be asked")
-        recover(left, lost)
-    asked = next(i for i in left if i is not dead)
+        recover(survivors, lost)
+    asked = next(i for i in survivors if i is not dead)
     wait_until(lambda: asked.status()["leader"] is not None, "a leader")
     wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
 
 
-def test_with_a_majority_a_replicaset_goes_on_without_the_only_one_that_had_everything(cluster):
-    homes_of = homes(cluster)
+def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
+    replicaset_of = replicasets_by_instance(cluster)
     asked = cluster[0]
-    name = next(r for r in sorted(set(homes_of.values())) if homes_of[asked.name] != r)
+    name = next(r for r in sorted(set(replicaset_of.values())) if replicaset_of[asked.name] != r)
     master = cluster.master_of(name)
-    replica = next(i for i in cluster if homes_of[i.name] == name and i is not master)
+    replica = next(i for i in cluster if replicaset_of[i.name] == name and i is not master)
     kept = replica.eval("return box.space.t:count()")[0]
     replica.kill()
     wait_until(lambda: asked.in_sync(name) == {master.name}, "the replica to be counted out")
     wait_until(lambda: replica.name not in voters(cluster), "another to vote in its place")
     asked.call("crud.insert_many", "t", [[i, i] for i in range(ROWS, 2 * ROWS)])
     master.kill()
-    wait_until(lambda: cluster[0].status()["leader"] in homes_of.keys() - {master.name, replica.name}, "a leader")
+    wait_until(lambda: cluster[0].status()["leader"] in replicaset_of.keys() - {master.name, replica.name}, "a leader")
     wait_until(lambda: states(asked)[master.name] == "Offline", "the master to be missed")
     replica.start()
     wait_until(lambda: states(asked)[replica.name] == "Online", "the replica to be back")
-    assert code_of(asked, "crud.count", "t") in NOBODY | {TIMEOUT}
+    assert code_of(asked, "crud.count", "t") in UNAVAILABLE | {TIMEOUT}
     lost = {"lost": [master.name]}
     plan = asked.call("recover", lost)
     assert plan["behind"] == [name] and plan["gone"] == []
@@ -225,7 +227,7 @@ def test_with_a_majority_a_replicaset_goes_on_without_the_only_one_that_had_ever
     assert "was expelled" in master.log()
 
 
-def test_with_a_majority_a_replicaset_that_is_gone_leaves_its_buckets_empty(workshop):
+def test_with_a_majority_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(workshop):
     cluster = workshop.cluster(4).start().wait_balanced()
     asked = cluster[0]
     asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -237,7 +239,7 @@ def test_with_a_majority_a_replicaset_that_is_gone_leaves_its_buckets_empty(work
     gone.kill()
     wait_until(lambda: states(asked)[gone.name] == "Offline", "it to be missed")
     plan = asked.call("recover", {"lost": [gone.name]})
-    assert plan["gone"] == [homes(cluster)[gone.name]] and plan["behind"] == []
+    assert plan["gone"] == [replicasets_by_instance(cluster)[gone.name]] and plan["behind"] == []
     asked.call("recover", {"lost": [gone.name], "confirm": plan["confirm"]})
     wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
     asked.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
@@ -250,8 +252,8 @@ def states(instance):
     return {i["name"]: i["state"] for i in instance.status()["instances"]}
 
 
-def test_a_stamp_that_is_not_this_process_s_grants_no_lease(workshop):
-    """The leader may send one that an earlier process at the address gave, before the machine was started again."""
+def test_a_lease_stamp_from_another_process_grants_no_lease(workshop):
+    """The leader may echo a stamp from an earlier process at this address, issued before the machine rebooted."""
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -261,4 +263,4 @@ def test_a_stamp_that_is_not_this_process_s_grants_no_lease(workshop):
     for other in cluster:
         if other is not master:
             other.kill()
-    wait_until(lambda: code_of(master, "crud.get", "t", 1) in NOBODY, "the lease to be over")
+    wait_until(lambda: code_of(master, "crud.get", "t", 1) in UNAVAILABLE, "the lease to be over")

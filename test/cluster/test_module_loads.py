@@ -1,4 +1,4 @@
-"""The module loads into the stock Tarantool, and asks it for nothing that it lacks."""
+"""The module loads into an unmodified Tarantool and needs no symbol that Tarantool lacks."""
 
 import re
 import shutil
@@ -21,7 +21,7 @@ def symbols(path, *options):
 
 
 def host_symbols():
-    """What tarantool exports, by itself or by the libraries it is linked with."""
+    """Returns the symbols exported by the tarantool binary and the libraries that it links."""
     binary = shutil.which("tarantool")
     linked = subprocess.run(["ldd", binary], check=True, capture_output=True, text=True).stdout
     paths = [binary, *re.findall(r"(/\S+) \(0x", linked)]
@@ -29,7 +29,7 @@ def host_symbols():
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
-def test_every_symbol_it_needs_is_there(library):
+def test_every_undefined_symbol_is_exported_by_tarantool(library):
     path = ROOT / "build" / library
     needed = {name for kind, name in symbols(path, "--undefined-only") if kind == "U"}
     assert needed, "nm listed nothing"
@@ -41,7 +41,7 @@ def test_require_works_from_any_folder(tmp_path):
     assert (done.stdout.strip(), done.returncode) == ("function", 0), done.stderr
 
 
-def test_a_process_that_only_loads_the_module_ends_by_itself(tmp_path):
+def test_a_process_that_only_loads_the_module_exits_normally(tmp_path):
     done = tarantool("print(require('picodata').help('sql'))", tmp_path)
     assert "picodata.sql(" in done.stdout
 
@@ -68,13 +68,13 @@ def test_help_lists_every_function(tmp_path):
         assert f"picodata.{name}(" in done.stdout
 
 
-def test_help_lists_every_option_of_a_start(tmp_path):
+def test_help_lists_every_start_option(tmp_path):
     done = tarantool("print(require('picodata').help('start')) os.exit(0)", tmp_path)
     for option in ["name (required)", "join_timeout (no end)", "bucket_count (3000)"]:
         assert f"    {option}\n" in done.stdout, done.stdout + done.stderr
 
 
-def test_scans_look_ahead_on_the_host_that_we_support(workshop):
+def test_scan_prefetching_is_enabled_on_the_supported_tarantool(workshop):
     instance = workshop.cluster(1).start()[0]
     assert "is online" in instance.log()
     assert "scans do not look ahead" not in instance.log()

@@ -1,4 +1,4 @@
-"""A query sees one snapshot of each replicaset, while writers run."""
+"""A query sees one read view of each replicaset while writers run."""
 
 import threading
 
@@ -8,9 +8,9 @@ from harness import wait_until
 ACCOUNTS = 20_000
 BALANCE = 100
 
-# Moves money between accounts of this instance's own replicaset, in one transaction each, until it is told to stop:
-# from the first rows of the index to the last ones and back, and by deleting rows and inserting them again, so that a
-# scan of several slices would miss some and see others twice.
+# Transfers money between local accounts, one transaction per transfer, until stopped. It pairs the first rows of the
+# index with the last, and deletes and reinserts rows, so that a scan in several slices without a read view would miss
+# some rows and see others twice.
 TRANSFERS = """
     local fiber = require('fiber')
     local first, second = box.space[...], box.space[select(2, ...)]
@@ -74,17 +74,17 @@ QUERIES = [
 
 
 @pytest.mark.parametrize("query", QUERIES)
-def test_money_is_neither_made_nor_lost_in_the_eyes_of_a_query(bank, query):
+def test_a_query_sees_a_constant_total_during_transfers(bank, query):
     expected = [[2 * ACCOUNTS * BALANCE, 2 * ACCOUNTS]]
     before = transfers(bank)
     answers = []
 
-    def ask(instance):
+    def run_queries(instance):
         connection = instance.connect(timeout_s=60)
         for _ in range(5):
             answers.append(connection.call("picodata.sql", (query,))[0]["rows"])
 
-    threads = [threading.Thread(target=ask, args=(instance,)) for instance in bank]
+    threads = [threading.Thread(target=run_queries, args=(instance,)) for instance in bank]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -93,7 +93,7 @@ def test_money_is_neither_made_nor_lost_in_the_eyes_of_a_query(bank, query):
     assert all(after > count for after, count in zip(transfers(bank), before, strict=True)), "nobody wrote meanwhile"
 
 
-def test_writers_pay_for_queries_only_as_long_as_some_are_asked(bank):
+def test_read_view_triggers_are_removed_when_no_query_runs(bank):
     for query in QUERIES:
         bank[0].sql(query)
     for instance in bank:
@@ -105,8 +105,8 @@ def test_writers_pay_for_queries_only_as_long_as_some_are_asked(bank):
         )
 
 
-# Takes rows of this instance out and puts them back, some at a time, so that their number varies.
-COMINGS_AND_GOINGS = """
+# Deletes and reinserts local rows in small batches, so that the row count varies.
+DELETE_AND_REINSERT = """
     local fiber = require('fiber')
     local space = box.space[...]
     local rows = space:select({}, {limit = 2000})
@@ -129,7 +129,7 @@ COMINGS_AND_GOINGS = """
 """
 
 
-def test_rows_that_are_counted_are_those_that_are_read(workshop):
+def test_count_and_scan_in_one_query_see_the_same_rows(workshop):
     cluster = workshop.cluster(2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE savings (id BIGINT PRIMARY KEY, balance BIGINT)")
     for first in range(0, ACCOUNTS, 5000):
@@ -137,7 +137,7 @@ def test_rows_that_are_counted_are_those_that_are_read(workshop):
     assert cluster[0].sql("SELECT count(*) FROM savings") == [[ACCOUNTS]]
     assert cluster[0].sql("SELECT count(*) FROM (SELECT 1 FROM savings LIMIT 11000) AS t") == [[11_000]]
     for instance in cluster:
-        instance.eval(COMINGS_AND_GOINGS, "savings")
+        instance.eval(DELETE_AND_REINSERT, "savings")
     connection = cluster[0].connect(timeout_s=60)
     seen = set()
     before = transfers(cluster)
@@ -152,11 +152,11 @@ def test_rows_that_are_counted_are_those_that_are_read(workshop):
     assert all(after > count for after, count in zip(transfers(cluster), before, strict=True)), "nobody wrote"
     for instance in cluster:
         instance.eval("transfers.running = false")
-    # What comes and goes is there again in the end.
+    # Every deleted row is eventually reinserted.
     wait_until(lambda: cluster[0].sql("SELECT count(*) FROM savings") == [[ACCOUNTS]], "all rows to be back")
 
 
-# Moves money between the two halves of a table, in one transaction each.
+# Transfers money between the two halves of a table, one transaction per transfer.
 HALVES = """
     local fiber, space = require('fiber'), box.space.purse
     local halves = {{}, {}}
@@ -179,8 +179,8 @@ HALVES = """
 """
 
 
-def test_ranges_that_are_read_one_after_the_other_see_one_moment(workshop):
-    """The key does not begin with the sharding key: each of its ranges may have rows in any bucket."""
+def test_successive_range_scans_share_one_read_view(workshop):
+    """The primary key does not begin with the sharding key, so each range may have rows in any bucket."""
     cluster = workshop.cluster(1).start()
     asked = cluster[0]
     asked.sql("CREATE TABLE purse (half INT, id INT, balance BIGINT, PRIMARY KEY (half, id)) DISTRIBUTED BY (id)")
@@ -194,7 +194,7 @@ def test_ranges_that_are_read_one_after_the_other_see_one_moment(workshop):
         asked.eval("transfers.running = false")
 
 
-def test_a_list_of_keys_sees_transactions_whole(workshop):
+def test_a_lookup_of_several_keys_never_sees_half_a_transaction(workshop):
     cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
     master = cluster.master_of("default_1")
     replica = next(instance for instance in cluster if instance is not master)

@@ -1,4 +1,4 @@
-"""Moves whose answers are lost, or whose destination dies in the middle, lose no row and show none twice."""
+"""Bucket moves neither lose nor duplicate rows when responses are lost or the destination dies."""
 
 import os
 import random
@@ -19,7 +19,7 @@ TEXT = "x" * 4000
 
 
 class Load:
-    """Readers and writers of table t. A write of which nothing is known leaves either value."""
+    """Readers and writers of table t. After a write with an unknown outcome, either value is accepted."""
 
     def __init__(self, reading, writing):
         self.values = [{0} for _ in range(KEYS)]
@@ -87,7 +87,7 @@ def fill(instance, engine="memtx"):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_slices_whose_answers_are_lost_are_sent_again(workshop, engine):
+def test_slices_whose_responses_are_lost_are_resent(workshop, engine):
     seed = int(os.environ.get("PICODATA_TEST_SEED", random.randrange(1 << 32)))
     print(f"PICODATA_TEST_SEED={seed}")
     taken = [ports.take() for _ in range(2)]
@@ -116,13 +116,13 @@ def test_slices_whose_answers_are_lost_are_sent_again(workshop, engine):
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
+def test_a_move_restarts_after_its_destination_fails(workshop, fault):
     cluster = workshop.cluster(2).start().wait_balanced()
     fill(cluster[0])
     with Load(reading=cluster[0], writing=cluster[1]) as load:
         late = cluster.add().start()
         for _ in range(3):
-            # In the middle: some rows are there, and the move is not over.
+            # Wait for the middle of the move: some rows have arrived, but not all.
             wait_until(
                 lambda: load.failed() or late.eval("return box.space.t and box.space.t:count() or 0")[0] > 100,
                 "rows to arrive",
@@ -133,7 +133,8 @@ def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
                 late.kill()
                 late.start()
             else:
-                # Until it counts as offline; what it owns already can be read again afterwards.
+                # Pause it until it is marked offline; the buckets that it already owns are readable again
+                afterwards.
                 late.pause()
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()
@@ -143,7 +144,7 @@ def test_a_destination_that_dies_in_the_middle_begins_again(workshop, fault):
     load.check(cluster)
 
 
-def test_an_instance_leaves_although_a_destination_of_its_rows_is_down(workshop):
+def test_an_expel_completes_although_one_destination_is_down(workshop):
     cluster = workshop.cluster(4, bucket_count=120).start().wait_balanced()
     db, leaver = cluster[0], cluster[2]
     db.sql(placing.PLAIN)
@@ -165,7 +166,7 @@ def test_an_instance_leaves_although_a_destination_of_its_rows_is_down(workshop)
     assert leaver.exit_code(60) == 0
     assert [move["phase"] for move in db.status()["moves"]] == ["aborted"]
 
-    # Requests for its rows have waited long enough by now, or soon have.
+    # Its master has been offline for about the maximum wait, so requests for its rows fail early.
     assert "no member in sync has been online" in refusal("TIMEOUT", db.sql, "SELECT count(*) FROM t")
     refusal("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
 

@@ -1,4 +1,4 @@
-"""A replicaset that joins later takes its share of the buckets while readers and writers go on."""
+"""A replicaset that joins later receives its share of the buckets under concurrent reads and writes."""
 
 import time
 
@@ -10,7 +10,7 @@ from workers import Worker, retrying
 KEYS = 2000
 
 
-def test_a_late_replicaset_takes_its_share_under_load(workshop):
+def test_a_new_replicaset_receives_its_share_under_load(workshop):
     cluster = workshop.cluster(2).start()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -56,7 +56,7 @@ def test_a_late_replicaset_takes_its_share_under_load(workshop):
     assert all(b < a for b, a in zip(before, after, strict=True)), "readers and writers went on during the move"
     rows = late.sql("SELECT id, v FROM t ORDER BY id")
     assert rows == [[key, written[key]] for key in range(KEYS)]
-    # Nothing is left behind: each row is in one space only, once the donors have cleaned up.
+    # Once the sources have cleaned up, each row is stored only once.
     wait_until(lambda: sum(i.eval("return box.space.t:count()")[0] for i in cluster) == KEYS, "donors to be clean")
     assert late.eval("return box.space.t:count()")[0] > KEYS // 6
 
@@ -66,13 +66,13 @@ def test_a_late_replicaset_takes_its_share_under_load(workshop):
     ["UPDATE t SET v = v + 1", "INSERT INTO t SELECT id, v + 1 FROM t ON CONFLICT DO REPLACE"],
     ids=["update", "insert-select"],
 )
-def test_large_statements_go_on_while_buckets_move_under_them(workshop, statement):
+def test_large_statements_succeed_while_buckets_move(workshop, statement):
     rows = 20_000
     cluster = workshop.cluster(2).start()
     first = cluster[0]
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     first.call("crud.insert_many", "t", [[i, 0] for i in range(rows)])
-    # Many moves, so that a statement meets several.
+    # Use many small moves, so that one statement overlaps several.
     first.call("set_setting", "move_buckets_max", 20)
     slowest = [0.0]
     connection = cluster[1].connect(timeout_s=60)
@@ -94,7 +94,7 @@ def test_large_statements_go_on_while_buckets_move_under_them(workshop, statemen
         assert instance.sql("SELECT count(*), min(v), max(v) FROM t") == [[rows, worker.rounds, worker.rounds]]
 
 
-def test_a_truncate_during_a_move_takes_what_came_before_it_and_nothing_else(workshop):
+def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(workshop):
     cluster = workshop.cluster(2).start()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
@@ -112,7 +112,7 @@ def test_a_truncate_during_a_move_takes_what_came_before_it_and_nothing_else(wor
     def empty(_):
         before = acknowledged[-1]
         emptier.call("picodata.crud.truncate", ("t",))
-        # Rows of a request that began before the answer may be gone with it.
+        # Rows from a request that began before TRUNCATE returned may have been removed too.
         kept_from[0] = acknowledged[-1] + 21
         wait_until(lambda: acknowledged[-1] > kept_from[0], "rows from after it")
         written = acknowledged[-1]
@@ -131,7 +131,7 @@ def test_a_truncate_during_a_move_takes_what_came_before_it_and_nothing_else(wor
     wait_until(lambda: failed() or all(w.rounds > 2 for w in workers), "work before the move")
     cluster.add().start()
     wait_until(lambda: failed() or is_spread(first), "equal shares", timeout_s=90)
-    # The worker that empties waits for rows of the one that writes.
+    # Stop in reverse order: the truncating worker waits for rows from the writer.
     for worker in reversed(workers):
         worker.finish()
     kept = {row[0] for row in first.sql("SELECT id FROM t")}
@@ -139,7 +139,7 @@ def test_a_truncate_during_a_move_takes_what_came_before_it_and_nothing_else(wor
     wait_until(lambda: sum(i.eval("return box.space.t:count()")[0] for i in cluster) == len(kept), "donors to be clean")
 
 
-def test_weights_say_how_the_buckets_are_shared(workshop):
+def test_buckets_are_distributed_in_proportion_to_weights(workshop):
     cluster = workshop.cluster(2).start()
     names = [r["name"] for r in cluster[0].status()["replicasets"]]
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")

@@ -1,4 +1,4 @@
-"""Names that Tarantool would refuse are refused at once, and a table that it refuses blocks no other."""
+"""Names that Tarantool would reject are refused up front, and a table that it rejects blocks no other table."""
 
 import pytest
 import tarantool
@@ -43,12 +43,12 @@ def test_unprintable_characters_are_refused(db, statement):
         ('CREATE INDEX "primary" ON t (v)', "already"),
     ],
 )
-def test_names_that_tarantool_has_already_are_refused(db, statement, said):
+def test_names_reserved_or_used_by_tarantool_are_refused(db, statement, said):
     with pytest.raises(tarantool.error.DatabaseError, match=said):
         db.sql(statement)
 
 
-def test_other_unusual_names_reach_tarantool(db):
+def test_other_unicode_names_are_accepted(db):
     name = "gr\u00fcn \u8868\u200b\U0001f600\ue000"
     db.sql(f'CREATE TABLE "{name}" ("{name}" INT PRIMARY KEY)')
     assert db.eval("return box.space[...] ~= nil", name) == [True]
@@ -59,7 +59,7 @@ def test_a_table_that_a_master_can_not_rename_blocks_nothing(workshop):
     name, master, replica, other = cluster.pick()
     other.sql("CREATE TABLE kept (id INT PRIMARY KEY)")
     other.sql("INSERT INTO kept SELECT * FROM generate_series(1, 20)")
-    # Only this replicaset has the space, so the instance that is asked can not know.
+    # Only this replicaset has the space, so the instance that receives the statement cannot see the conflict.
     master.eval("box.schema.space.create('cache')")
     other.sql("ALTER TABLE t RENAME TO cache")
     other.sql("CREATE TABLE later (id INT PRIMARY KEY)")

@@ -9,7 +9,7 @@ from harness import wait_until
 from programs import Client, deploy, ended, in_state, keys_on, notes, refusal, submit
 from workers import Worker
 
-# `hold` goes on until the test writes the row `id` of the table gate.
+# `hold` blocks until the test inserts the row `id` into the table gate.
 ROLE = """
 local function hold(id)
     note(id)
@@ -36,7 +36,7 @@ $$"""
 NUMBERS = itertools.count(1)
 
 
-def furnish(cluster):
+def start_with_role(cluster):
     cluster.start().wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("CREATE TABLE gate (id INT PRIMARY KEY)")
@@ -46,7 +46,7 @@ def furnish(cluster):
 
 @pytest.fixture(scope="module")
 def three(shared_workshop):
-    cluster = furnish(shared_workshop.cluster(3, replication_factor=3))
+    cluster = start_with_role(shared_workshop.cluster(3, replication_factor=3))
     cluster[0].sql(PROCEDURE)
     return cluster
 
@@ -76,13 +76,13 @@ def other_than(cluster, instance):
 
 
 def begin_stop(instance):
-    """Returns when the instance has begun to stop."""
+    """Sends SIGTERM and waits until the instance has begun to stop."""
     before = instance.log().count("stopping: running work")
     instance.process.send_signal(signal.SIGTERM)
     wait_until(lambda: instance.log().count("stopping: running work") > before, "the stop to begin")
 
 
-def test_running_calls_finish_on_a_master_that_stops(cluster):
+def test_running_calls_finish_on_a_stopping_master(cluster):
     master, db = master_and_other(cluster)
     at_key, named, own, procedure = keys = [next(NUMBERS) for _ in range(4)]
     with ThreadPoolExecutor() as pool:
@@ -127,7 +127,7 @@ def test_procedures_that_ignore_errors_are_interrupted(workshop):
     assert db.exit_code() == 0
 
 
-def test_a_compute_that_runs_at_most_once_finishes(cluster):
+def test_an_at_most_once_compute_finishes_before_its_instance_stops(cluster):
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, semantics="at_most_once")
     worker = cluster.by_name(in_state(cluster[0], task, "running")["worker"])
@@ -157,7 +157,7 @@ def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
     db.call("role.drop", "m")
 
 
-def test_a_compute_that_outlasts_the_drain_goes_on_elsewhere_without_blame(cluster):
+def test_a_compute_that_outlasts_the_drain_is_retried_without_using_an_attempt(cluster):
     cluster[0].call("set_setting", "role_drain_s", 1)
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, attempts=1)
@@ -204,8 +204,8 @@ def test_clients_of_other_instances_see_no_error(cluster):
         client.finish()
 
 
-def test_a_restart_of_the_whole_cluster_blames_no_task(workshop):
-    cluster = furnish(workshop.cluster(2)).wait_balanced()
+def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(workshop):
+    cluster = start_with_role(workshop.cluster(2)).wait_balanced()
     master = cluster.master_of("default_1")
     worker = other_than(cluster, master)
     master.call("set_setting", "role_drain_s", 1)

@@ -1,4 +1,4 @@
-"""The commands of docs/placement.md, as they stand there."""
+"""Runs the commands in docs/placement.md exactly as written."""
 
 import re
 
@@ -10,13 +10,13 @@ TABLE = "CREATE TABLE {} (country TEXT, id INT, body TEXT, PRIMARY KEY (country,
 ROWS = "INSERT INTO {} SELECT c, n, repeat('x', 200) FROM generate_series(1, 5000) s(n), (VALUES ('DE'), ('US')) v(c)"
 
 
-def test_each_task_of_the_guide(workshop, tmp_path):
+def test_every_example_in_the_placement_guide_works(workshop, tmp_path):
     cluster = workshop.cluster(1).start()
     db = cluster[0]
     for name in ("orders", "customers", "invoices"):
         db.sql(TABLE.format(name))
         db.sql(ROWS.format(name))
-    # Sizes follow writes a moment later, and `plan` would show moves while they do.
+    # Reported sizes lag behind writes, and `plan` would show moves until they catch up.
     wait_until(lambda: (db.replicaset("default_1")["bytes"] or 0) > 30_000 * 240, "the leader to know all sizes")
     join(cluster), join(cluster)
     for block in re.findall(r"```console\n.*?```", (ROOT / "docs/placement.md").read_text(), re.DOTALL):

@@ -1,12 +1,12 @@
-"""A machine that loses power without `wal_mode = 'fsync'` loses the end of an instance's log: the others have what was
-acknowledged, and it comes back with it."""
+"""Without `wal_mode = 'fsync'`, a power loss drops the end of an instance's WAL. The other members still have every
+acknowledged write, and the instance gets them back."""
 
 import pytest
 from harness import wait_until
 from power import Power
 
 ROWS = 300
-DIED_AT_A_POINT = 137
+FAILPOINT_EXIT_CODE = 137
 
 
 @pytest.fixture
@@ -19,8 +19,8 @@ def cluster(workshop, failpoint):
     return workshop.pairs(env={"PICODATA_FAILPOINTS": str(failpoint)})
 
 
-def fail(power):
-    """The instance dies, has lost what came later, and starts."""
+def lose_power(power):
+    """Kills the instance, drops what it wrote since `power` was created, and restarts it."""
     power.instance.kill()
     assert power.lose() > 0
     power.instance.start()
@@ -36,24 +36,26 @@ def rows_max(instance):
     return next(setting["value"] for setting in instance.call("settings") if setting["name"] == "sql_rows_max")
 
 
-def has_all(cluster, rows):
+def assert_all_rows(cluster, rows):
     cluster.wait_whole()
     cluster.wait_in_sync()
     version = max(i.status()["catalog_version"] for i in cluster)
     for instance in cluster:
         wait_until(lambda i=instance: i.status()["catalog_version"] >= version, "the catalog to be there")
         assert instance.sql("SELECT count(*), sum(v) FROM t") == [[rows, rows * (rows - 1) // 2]]
-    held = "local n = 0 for _, row in box.space.t:pairs() do n = n + row[3] end return {box.space.t:count(), n}"
+    count_and_sum = (
+        "local n = 0 for _, row in box.space.t:pairs() do n = n + row[3] end return {box.space.t:count(), n}"
+    )
     for replicaset in cluster[0].status()["replicasets"]:
         members = [i for i in cluster if i.name in replicaset["in_sync"]]
         assert len(members) == 2
-        same = [member.eval(held)[0] for member in members]
+        same = [member.eval(count_and_sum)[0] for member in members]
         assert same[0] == same[1]
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["a follower", "the leader of Raft"])
 @pytest.mark.parametrize("role", ["master", "replica"])
-def test_an_instance_that_lost_the_end_of_its_log_gets_it_back(cluster, role, leads):
+def test_an_instance_that_lost_the_end_of_its_wal_recovers_it_from_others(cluster, role, leads):
     leader = cluster.leader()
     fill(leader, 0)
     status = leader.status()
@@ -63,58 +65,60 @@ def test_an_instance_that_lost_the_end_of_its_log_gets_it_back(cluster, role, le
         leader.call("switchover", home)
         masters = {r["master"] for r in leader.status()["replicasets"]}
     is_fit = lambda i: (i is leader) == leads and (i.name in masters) == (role == "master")  # noqa: E731
-    loser = next(i for i in cluster if is_fit(i))
-    asked = next(i for i in cluster if i is not loser)
-    power = Power(loser)
+    victim = next(i for i in cluster if is_fit(i))
+    asked = next(i for i in cluster if i is not victim)
+    power = Power(victim)
     fill(asked, ROWS)
-    fail(power)
-    has_all(cluster, 2 * ROWS)
-    # It can be relied on again.
-    home = next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == loser.name)
+    lose_power(power)
+    assert_all_rows(cluster, 2 * ROWS)
+    # The replicaset can switch masters and accept writes again.
+    home = next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == victim.name)
     asked.call("switchover", home)
     fill(asked, 2 * ROWS)
-    has_all(cluster, 3 * ROWS)
+    assert_all_rows(cluster, 3 * ROWS)
 
 
 @pytest.mark.parametrize("point", ["anew.identity_written", "start.log_cleared"])
-def test_it_may_die_again_on_the_way_back(cluster, failpoint, point):
+def test_a_second_crash_during_recovery_from_power_loss_loses_nothing(cluster, failpoint, point):
     leader = cluster.leader()
     fill(leader, 0)
-    loser = next(i for i in cluster if i is not leader)
-    power = Power(loser)
+    victim = next(i for i in cluster if i is not leader)
+    power = Power(victim)
     fill(leader, ROWS)
     version = leader.status()["catalog_version"]
-    wait_until(lambda: loser.status()["catalog_version"] >= version, "it to have what it is to lose")
+    wait_until(lambda: victim.status()["catalog_version"] >= version, "it to have what it is to lose")
     failpoint.write_text(f"{point} exit")
-    fail(power)
-    assert loser.exit_code() == DIED_AT_A_POINT
-    loser.start()
-    has_all(cluster, 2 * ROWS)
-    assert "restarts without its Raft log" in loser.log()
+    lose_power(power)
+    assert victim.exit_code() == FAILPOINT_EXIT_CODE
+    victim.start()
+    assert_all_rows(cluster, 2 * ROWS)
+    assert "restarts without its Raft log" in victim.log()
 
 
-def test_one_that_is_alone_keeps_the_rows_that_it_has(workshop):
-    """No other instance has them: it begins with those that are left, and with the catalog of the others."""
+def test_an_unreplicated_instance_keeps_its_remaining_rows(workshop):
+    """No other instance has its rows, so it restarts with those that remain, and takes the catalog from the
+    others."""
     cluster = workshop.cluster(3).start().wait_balanced()
     leader = cluster.leader()
     leader.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     leader.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
-    loser = next(i for i in cluster if i is not leader)
-    power = Power(loser)
+    victim = next(i for i in cluster if i is not leader)
+    power = Power(victim)
     leader.sql("CREATE TABLE later (id INT PRIMARY KEY)")
     leader.sql("INSERT INTO later VALUES (1), (2), (3), (4), (5), (6)")
     for value in range(1000, 1010):
         leader.call("set_setting", "sql_rows_max", value)
-    fail(power)
+    lose_power(power)
     cluster.wait_whole()
-    assert loser.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
-    assert 0 < loser.sql("SELECT count(*) FROM later")[0][0] <= 6
-    loser.sql("INSERT INTO later SELECT id + 100 FROM t")
-    assert loser.sql("SELECT count(*) FROM later WHERE id >= 100") == [[ROWS]]
+    assert victim.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
+    assert 0 < victim.sql("SELECT count(*) FROM later")[0][0] <= 6
+    victim.sql("INSERT INTO later SELECT id + 100 FROM t")
+    assert victim.sql("SELECT count(*) FROM later WHERE id >= 100") == [[ROWS]]
 
 
-def test_what_may_be_lost_depends_on_how_it_was_written(workshop):
-    """Not on `wal_mode` now: no instance is master with what is left while the one that has everything is away."""
+def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(workshop):
+    """The current `wal_mode` is irrelevant: the replica must not become master while the complete copy is
+    offline."""
     cluster = workshop.cluster(6, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
@@ -133,8 +137,9 @@ def test_what_may_be_lost_depends_on_how_it_was_written(workshop):
     assert asked.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
 
 
-def test_the_only_voter_comes_back_behind_its_learner(workshop):
-    """Changes of the catalog that it had made alone are lost; rows are not, and the learner takes over its catalog."""
+def test_the_only_voter_can_restart_behind_its_learner(workshop):
+    """Catalog changes that only the voter committed are lost, but rows are not; the learner adopts the voter's
+    catalog."""
     cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
     leader = cluster.leader()
     learner = next(i for i in cluster if i is not leader)
@@ -145,7 +150,7 @@ def test_the_only_voter_comes_back_behind_its_learner(workshop):
     fill(leader, ROWS)
     version = leader.status()["catalog_version"]
     wait_until(lambda: learner.status()["catalog_version"] >= version, "the learner to have what is to be lost")
-    fail(power)
+    lose_power(power)
     wait_until(lambda: "restarts without its Raft log" in learner.log(), "the learner to notice")
     cluster.wait_whole()
     cluster.wait_in_sync()

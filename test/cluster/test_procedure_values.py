@@ -1,4 +1,4 @@
-"""Bodies of procedures compute what queries do, and a call that fails has changed nothing."""
+"""Expressions in procedures have the same values as in queries, and a failed call changes nothing."""
 
 from decimal import Decimal
 
@@ -39,7 +39,7 @@ def db(cluster):
         ("t TEXT", "'long  '", "tag(t, 5)", "long5long"),
     ],
 )
-def test_an_expression_has_one_value_in_every_kind_of_body(db, parameters, arguments, expression, expected):
+def test_an_expression_has_the_same_value_in_every_kind_of_body(db, parameters, arguments, expression, expected):
     value = f"CAST(({expression}) AS TEXT)"
     head = f"CREATE OR REPLACE PROCEDURE probe({parameters})"
     db.sql(f"{head} LANGUAGE sql AS $$ DELETE FROM result WHERE id = 1; INSERT INTO result VALUES (1, {value}) $$")
@@ -70,14 +70,14 @@ def test_variables_keep_their_types_in_queries(db, parameters, arguments, expres
     assert db.sql(f"CALL typed({arguments})") == [[expected]]
 
 
-def test_a_date_parameter_finds_its_row(db, cluster):
+def test_a_date_parameter_matches_a_date_key(db, cluster):
     db.sql("INSERT INTO shift VALUES (1, '2025-03-01', 0)")
     update = "UPDATE shift SET hours = hours + 1 WHERE site = 1 AND day = d"
     db.sql(f"CREATE PROCEDURE work(d DATE) LANGUAGE sql AS '{update}'")
     assert [instance.sql("CALL work('2025-03-01')") for instance in cluster] == [1] * len(cluster)
 
 
-def test_constraints_cast_and_refuse_what_they_can_not_compute(db):
+def test_check_constraints_support_casts_and_refuse_unsupported_expressions(db):
     db.sql(
         "CREATE TABLE pin (n INT PRIMARY KEY CHECK (length(n::TEXT) = 4), t TEXT CHECK (t::INT > 0 AND t <> '#' || n))"
     )
@@ -94,12 +94,12 @@ def test_constraints_cast_and_refuse_what_they_can_not_compute(db):
     ("condition", "holds"),
     [("1", True), ("0", False), ("'{\"a\": true}'::JSON ->> 'a'", True), ("(SELECT count(*) FROM single)", True)],
 )
-def test_a_condition_is_read_as_a_boolean(db, condition, holds):
+def test_an_if_condition_is_converted_to_boolean(db, condition, holds):
     body = f"BEGIN IF {condition} THEN RAISE EXCEPTION 'then'; END IF; RAISE EXCEPTION 'else'; END"
     assert ("then" if holds else "else") in error(db, f"DO $$ {body} $$")[1]
 
 
-def test_a_condition_that_is_no_boolean_is_an_error(db):
+def test_a_non_boolean_if_condition_is_an_error(db):
     assert error(db, "DO $$ BEGIN IF 'perhaps' THEN NULL; END IF; END $$")[0] == WRONG_TYPE
 
 
@@ -113,13 +113,13 @@ def test_a_condition_that_is_no_boolean_is_an_error(db):
         ("UPDATE shift SET hours = 9 WHERE site = 2 INTO v", "no RETURNING"),
     ],
 )
-def test_a_statement_whose_rows_do_not_fit_into_changes_nothing(db, change, message):
+def test_a_statement_whose_into_clause_fails_changes_nothing(db, change, message):
     db.sql("INSERT INTO shift VALUES (2, '2025-01-01', 1), (2, '2025-01-02', 1) ON CONFLICT DO NOTHING")
     assert message in error(db, f"DO $$ DECLARE v SMALLINT; BEGIN {change}; END $$")[1]
     assert db.sql("SELECT hours FROM shift WHERE site = 2") == [[1], [1]]
 
 
-def test_the_rows_of_returning_are_the_answer(db):
+def test_a_procedure_returns_the_rows_of_returning(db):
     db.sql("INSERT INTO result VALUES (20, '1.5'), (21, 'many')")
     body = "DELETE FROM result WHERE id = k RETURNING value"
     db.sql(f"CREATE PROCEDURE pop(k INT) RETURNS TABLE (x DECIMAL(3,1)) LANGUAGE sql AS '{body}'")
@@ -134,14 +134,14 @@ def test_a_variable_can_not_be_read_before_it_is_declared(db):
         assert error(db, f"DO $$ DECLARE a INT := b; b INT := 0; BEGIN {steps} END $$")[0] == 20102
 
 
-def test_a_single_insert_may_reach_all_replicasets(db):
+def test_a_single_insert_may_write_to_several_replicasets(db):
     rows = ", ".join(f"(k + {number}, 'x')" for number in range(40))
     db.sql(f"CREATE PROCEDURE fill(k INT) LANGUAGE sql AS $$ INSERT INTO result VALUES {rows} $$")
     assert db.sql("CALL fill(100)") == 40
     assert db.sql("SELECT count(*) FROM result WHERE id >= 100") == [[40]]
 
 
-def test_a_procedure_submits_a_task_with_its_rows(db):
+def test_a_procedure_submits_a_task_atomically_with_its_writes(db):
     db.sql("CREATE TABLE guest (id INT PRIMARY KEY)")
     db.sql("CREATE PROCEDURE greet(k INT) LANGUAGE sql AS 'DELETE FROM guest WHERE id = k'")
     submit = "INSERT INTO _pico_task (task, args, delay) VALUES ('greet', json_build_array(k), 1000)"

@@ -1,4 +1,4 @@
-"""Procedures: what they do, with whose rights, and that a body that writes is one transaction."""
+"""Procedures and functions: their behaviour, their privileges, and the atomicity of a body that writes."""
 
 import threading
 from decimal import Decimal
@@ -45,7 +45,7 @@ def balances(instance, number):
     return [Decimal(str(row[0])) for row in rows]
 
 
-def test_a_procedure_is_called_on_any_instance(bank):
+def test_a_procedure_can_be_called_on_any_instance(bank):
     for number, instance in enumerate(bank, start=1):
         assert instance.sql("CALL pay(?, 10, 11, ?)", number, "25.00") == 2
         assert balances(instance, number) == [75, 25]
@@ -54,7 +54,7 @@ def test_a_procedure_is_called_on_any_instance(bank):
         assert balances(instance, number) == [75, 25]
 
 
-def test_what_was_read_still_holds_when_it_writes(bank):
+def test_concurrent_read_then_write_calls_are_serializable(bank):
     bank[0].sql("UPDATE accounts SET balance = 100 WHERE bank = 8 AND id = 10")
     bank[0].sql("UPDATE accounts SET balance = 0 WHERE bank = 8 AND id = 11")
     paid, others = [], []
@@ -76,7 +76,7 @@ def test_what_was_read_still_holds_when_it_writes(bank):
     assert balances(bank[0], 8) == [0, 100]
 
 
-def test_a_user_may_do_by_a_procedure_what_it_has_no_right_to(bank):
+def test_security_definer_runs_a_procedure_with_its_owners_privileges(bank):
     bank[0].sql("CREATE USER teller PASSWORD ?", PASSWORD)
     teller = login(bank[1], "teller")
     refused(teller, "CALL pay(2, 10, 11, 1)")
@@ -89,7 +89,7 @@ def test_a_user_may_do_by_a_procedure_what_it_has_no_right_to(bank):
     refused(teller, "CALL pay(2, 10, 11, 1)")
 
 
-def test_bodies_that_read_may_have_any_statements(bank):
+def test_read_only_bodies_may_contain_any_query(bank):
     bank[0].sql(
         """CREATE PROCEDURE rich(least DECIMAL(12,2) DEFAULT 50) RETURNS TABLE (number INT, total DECIMAL(12,2))
         LANGUAGE plpgsql AS $$
@@ -107,7 +107,7 @@ def test_bodies_that_read_may_have_any_statements(bank):
     assert bank[1].sql("CALL clean()") == 2
 
 
-def test_inserts_take_numbers_times_and_the_name_of_who_calls(bank):
+def test_inserts_in_a_body_can_use_identity_now_and_current_user(bank):
     bank[0].sql(
         """CREATE PROCEDURE note(b INT) LANGUAGE plpgsql AS $$
         DECLARE found_one BOOLEAN;
@@ -123,7 +123,7 @@ def test_inserts_take_numbers_times_and_the_name_of_who_calls(bank):
     assert bank[0].sql("SELECT count(*) FROM notes")[0][0] == before + len(bank)
 
 
-def test_procedures_are_changed_everywhere_at_once(bank):
+def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
     for number in range(10):
         bank[number % len(bank)].sql(
             f"CREATE OR REPLACE PROCEDURE version() RETURNS TABLE (n INT) LANGUAGE sql AS 'SELECT {number}'"
@@ -163,7 +163,7 @@ def test_a_body_that_does_not_compile_is_refused(bank, text, code, named):
     assert error(bank[1], "CALL bad()")[0] == 20104
 
 
-def test_rows_of_several_replicasets_are_no_transaction(bank):
+def test_a_body_that_writes_to_several_replicasets_is_refused(bank):
     bank[0].sql(
         """CREATE PROCEDURE move(a INT, b INT) LANGUAGE plpgsql AS $$
         BEGIN
@@ -193,8 +193,8 @@ def test_do_runs_a_body_once(bank):
     assert bank[0].sql("SELECT count(*) FROM notes WHERE who = 'do'") == [[1]]
 
 
-def test_functions_stand_in_queries(bank):
-    """Each call gives way to what the function says, so it costs what its text would."""
+def test_sql_functions_can_be_used_in_queries(bank):
+    """Each call is inlined, so it costs the same as the function's body written out."""
     admin = bank[0]
     admin.sql("CREATE TABLE owners (name TEXT PRIMARY KEY, home INT, account BIGINT)")
     admin.sql("INSERT INTO owners VALUES ('ann', 5, 10), ('bob', 5, 11), ('eve', 6, 10)")
@@ -244,13 +244,13 @@ def test_functions_stand_in_queries(bank):
         ("bad() LANGUAGE sql AS 'SELECT 1'", 20100),
     ],
 )
-def test_a_function_that_is_no_query_is_refused(bank, text, code):
+def test_an_invalid_function_definition_is_refused(bank, text, code):
     found = error(bank[0], f"CREATE FUNCTION {text}")
     assert found[0] == code, found
     assert error(bank[0], "SELECT bad()")[0] == 20104
 
 
-def test_functions_have_rights_as_views_have(bank):
+def test_functions_check_execute_and_invoker_or_definer_privileges(bank):
     admin = bank[0]
     admin.sql("CREATE TABLE pay_slips (person TEXT PRIMARY KEY, sum INT)")
     admin.sql("INSERT INTO pay_slips VALUES ('ann', 7)")
@@ -278,7 +278,7 @@ def test_functions_have_rights_as_views_have(bank):
     refused(clerk, "SELECT next_slip(), nextval(?)", "slips")
 
 
-def test_call_takes_procedures_by_name(bank):
+def test_picodata_call_runs_a_procedure_by_name(bank):
     bank[0].sql("CREATE USER agent PASSWORD ?", PASSWORD)
     bank[0].sql(
         "CREATE PROCEDURE mark(text TEXT) LANGUAGE sql SECURITY DEFINER AS 'INSERT INTO notes (who) VALUES (text)'"
@@ -299,7 +299,7 @@ def test_call_takes_procedures_by_name(bank):
     assert bank[0].sql("SELECT count(*) FROM notes WHERE who = 'called'") == [[1]]
 
 
-def test_arguments_are_never_taken_for_columns_of_the_function(bank):
+def test_function_arguments_are_not_captured_by_columns_in_the_body(bank):
     admin = bank[0]
     admin.sql("CREATE TABLE closed (id BIGINT PRIMARY KEY)")
     admin.sql("CREATE TABLE orders (id BIGINT PRIMARY KEY)")
@@ -316,7 +316,7 @@ def test_arguments_are_never_taken_for_columns_of_the_function(bank):
     assert admin.sql("SELECT same(chance())") == [[True]]
 
 
-def test_a_single_statement_may_write_anything(bank):
+def test_a_single_statement_body_has_no_write_restrictions(bank):
     admin = bank[0]
     admin.sql("CREATE PROCEDURE set_rate(r INT) LANGUAGE sql AS 'UPDATE rates SET rate = r WHERE code = ''a'''")
     assert bank[1].sql("CALL set_rate(7)") == 1
@@ -338,11 +338,11 @@ def test_a_single_statement_may_write_anything(bank):
         "BEGIN UPDATE rates SET rate = 1 WHERE code = 'a'; UPDATE rates SET rate = 2 WHERE code = 'a'; END",
     ],
 )
-def test_what_would_be_no_transaction_is_refused(bank, body):
+def test_a_body_that_cannot_run_as_one_transaction_is_refused(bank, body):
     assert error(bank[0], f"CREATE PROCEDURE half() LANGUAGE plpgsql AS $${body}$$")[0] == 20004
 
 
-def test_expressions_of_bodies_are_judged_too(bank):
+def test_expressions_in_bodies_are_checked_for_privileges(bank):
     admin = bank[0]
     admin.sql("CREATE TABLE secrets (id INT PRIMARY KEY, secret TEXT)")
     admin.sql("INSERT INTO secrets VALUES (1, 'geheim')")
@@ -356,7 +356,7 @@ def test_expressions_of_bodies_are_judged_too(bank):
         "CREATE FUNCTION seen() RETURNS INT LANGUAGE sql SECURITY DEFINER AS 'SELECT CAST(secret AS INT) FROM secrets'",
     ]:
         assert "geheim" not in refused(curious, text)
-    # What admin reads through others' functions, they read with their own rights.
+    # Another user's function in admin's view runs with that user's privileges, not admin's.
     sql(curious, "CREATE FUNCTION tax(x INT) RETURNS INT LANGUAGE sql SECURITY DEFINER AS 'SELECT x'")
     admin.sql("CREATE VIEW report AS SELECT tax(1) AS t")
     admin.sql("GRANT SELECT ON report TO curious")
@@ -369,7 +369,7 @@ def test_expressions_of_bodies_are_judged_too(bank):
     admin.sql("DROP USER curious")
 
 
-def test_values_mean_what_they_do_in_sql(bank):
+def test_comparisons_and_found_in_a_body_follow_sql_rules(bank):
     admin = bank[0]
     admin.sql("CREATE TABLE days (day DATE PRIMARY KEY, state CHAR(4))")
     admin.sql("INSERT INTO days VALUES ('2024-05-01', 'ok')")
@@ -396,7 +396,7 @@ def test_values_mean_what_they_do_in_sql(bank):
     assert error(admin, "DO $$ BEGIN PERFORM 1; END $$; DELETE FROM days")[0] == 20100
 
 
-def test_nothing_calls_itself_or_has_no_name(bank):
+def test_recursive_routines_and_empty_names_are_refused(bank):
     admin = bank[0]
     admin.sql("CREATE PROCEDURE one() LANGUAGE sql AS 'SELECT 1'")
     admin.sql("CREATE PROCEDURE two() LANGUAGE sql AS 'CALL one()'")
@@ -412,8 +412,8 @@ def test_nothing_calls_itself_or_has_no_name(bank):
     assert "call it with SELECT" in error(admin, "CALL three(1)")[1]
 
 
-def test_calls_go_on_while_definitions_change(bank):
-    """Instances learn of a change one after another; a call that was judged by other definitions is judged anew."""
+def test_calls_succeed_during_concurrent_ddl(bank):
+    """Instances apply a change at different times; a call authorized under other definitions is authorized again."""
     is_over = threading.Event()
     answers = []
 

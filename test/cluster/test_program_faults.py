@@ -32,17 +32,17 @@ def total(db):
 
 @contextlib.contextmanager
 def restarting(cluster):
-    """Starts processes again that end, as a service manager does; yields their exit statuses."""
+    """Restarts every process that exits, as a service manager does. Yields the list of their exit statuses."""
     statuses = []
 
-    def look(_):
+    def restart_exited(_):
         for instance in cluster:
             if not instance.is_running():
                 statuses.append(instance.process.returncode)
                 instance.start()
         time.sleep(0.02)
 
-    manager = Worker(look)
+    manager = Worker(restart_exited)
     manager.start()
     try:
         yield statuses
@@ -50,7 +50,7 @@ def restarting(cluster):
         manager.finish()
 
 
-def test_an_instance_that_was_away_or_is_new_serves_the_present_version(workshop):
+def test_a_returning_or_new_instance_serves_the_current_role_version(workshop):
     cluster = workshop.cluster(3).start()
     db, away = cluster[0], cluster[2]
     deploy(db, "z", "function role.start() fiber.sleep(0.3) rawset(outside, 'z', true) end")
@@ -66,7 +66,7 @@ def test_an_instance_that_was_away_or_is_new_serves_the_present_version(workshop
     assert db.connection.call("a.who")[0][1] == "2"
 
 
-def test_copies_follow_labels_domains_masters_and_deaths(workshop):
+def test_role_placement_follows_labels_failure_domains_and_crashes(workshop):
     cluster = workshop.cluster(1)
     for zone in "aab":
         cluster.add(failure_domain={"zone": zone}, labels={"kind": "compute"})
@@ -95,7 +95,7 @@ def test_a_role_on_masters_moves_with_them_and_stops_with_its_process(workshop):
     assert "bye" in replica.log()
 
 
-def test_one_never_runs_twice(workshop, tmp_path):
+def test_a_singleton_role_never_runs_on_two_instances_at_once(workshop, tmp_path):
     cluster, beats = workshop.cluster(3).start(), tmp_path / "beats"
     code = f"""function role.start()
         local life = me() .. ':' .. require('uuid').str()
@@ -117,7 +117,7 @@ def test_one_never_runs_twice(workshop, tmp_path):
     wait_until(lambda: holder() is not first, "another holder")
     first.start()
     cluster.wait_whole()
-    # Without a majority the holder can not know that it still is.
+    # Without a majority the holder cannot renew its lease, so it must stop.
     others = [instance for instance in cluster if instance is not holder()]
     for other in others:
         other.pause()
@@ -129,7 +129,7 @@ def test_one_never_runs_twice(workshop, tmp_path):
     assert len(lives()) == len(set(lives())) >= 4
 
 
-def test_a_version_that_ends_its_process_is_taken_back(workshop):
+def test_a_version_that_crashes_its_instance_is_rolled_back(workshop):
     cluster = workshop.cluster(3).start()
     deploy(cluster[2], "r", WHO)
     assert "went away" in refusal("ROLE_FAILED", deploy, cluster[2], "r", f"function role.start() {CRASH} end", "2")
@@ -139,7 +139,7 @@ def test_a_version_that_ends_its_process_is_taken_back(workshop):
     assert cluster[0].call("role.call", "r.who", [], {"on": "i1"}) == ["i1", "1"]
 
 
-def test_a_role_that_hangs_in_c_costs_a_change_of_master_and_ends_its_process(workshop):
+def test_a_role_that_hangs_in_c_causes_a_failover_and_its_process_exits(workshop):
     name, master, replica, db = workshop.pairs().pick()
     deploy(db, "r", "function role.functions.hang() return ('a'):rep(30000):find('.-.-.-b') end")
     refusal("UNKNOWN", db.call, "role.call", "r.hang", [], {"on": master.name})
@@ -158,7 +158,7 @@ DEATHS += [("schema", "migration.step_begins"), ("schema", "schema.rows_prepared
 
 
 @pytest.mark.parametrize(("step", "point"), DEATHS)
-def test_a_statement_of_a_migration_runs_once_though_its_leader_dies(workshop, tmp_path, step, point):
+def test_a_migration_statement_runs_once_although_the_leader_dies(workshop, tmp_path, step, point):
     file = tmp_path / "failpoints"
     cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
@@ -172,7 +172,7 @@ def test_a_statement_of_a_migration_runs_once_though_its_leader_dies(workshop, t
 
 
 @pytest.mark.parametrize("point", ["task.committing", "task.committed", "task.claimed", "task.delivered"])
-def test_a_master_that_dies_at_any_step_doubles_and_loses_nothing(workshop, tmp_path, point):
+def test_a_master_crash_at_any_task_step_neither_repeats_nor_loses_tasks(workshop, tmp_path, point):
     file = tmp_path / "failpoints"
     cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
@@ -191,7 +191,7 @@ def test_a_master_that_dies_at_any_step_doubles_and_loses_nothing(workshop, tmp_
     assert db.sql("SELECT id, v FROM t ORDER BY id") == [[key, 1] for key in done]
 
 
-def test_no_handler_sees_a_task_that_could_still_be_lost(workshop):
+def test_a_task_does_not_run_before_it_is_replicated(workshop):
     name, master, replica, db = workshop.pairs().pick()
     deploy(db, "w", "function role.tasks.a() note('ran') end")
     db.call("set_setting", "offline_after_ms", 20_000)
@@ -207,14 +207,14 @@ def test_no_handler_sees_a_task_that_could_still_be_lost(workshop):
 
 
 def row_id(master):
-    """The id of the only task."""
+    """Returns the id of the only task."""
     return "".join(
         f"{part % 2**64:016x}" for part in master.eval("return box.space._pico_task_row:select()[1]")[0][1:3]
     )
 
 
 @pytest.mark.parametrize("event", ["death", "move"])
-def test_tokens_keys_computations_and_schedules_outlast_their_master(workshop, event):
+def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_move(workshop, event):
     name, master, _, db = workshop.pairs().pick()
     db.call("set_labels", db.name, {"kind": "compute"})
     deploy(db, "w", ADD + "function role.tasks.tick() end", place={"labels": {"kind": "compute"}})
@@ -252,7 +252,7 @@ POISONS = {
 
 
 @pytest.mark.parametrize("part", POISONS)
-def test_a_task_that_ends_its_process_is_buried_and_no_other(workshop, part):
+def test_only_the_task_that_crashes_its_instance_is_marked_dead(workshop, part):
     cluster = workshop.pairs()
     name, master, _, db = cluster.pick()
     db.call("set_labels", (master if part == "compute" else db).name, {"kind": "compute"})
@@ -267,7 +267,7 @@ def test_a_task_that_ends_its_process_is_buried_and_no_other(workshop, part):
     assert "ended or hung its process" in tasks[20]["error"] and 1 < len(statuses) <= 3
 
 
-def test_a_start_that_ends_each_process_leaves_time_to_mend_it(workshop):
+def test_a_role_whose_start_crashes_the_instance_is_held_back_so_it_can_be_reconfigured(workshop):
     cluster = workshop.cluster(1).start()
     db, code = cluster[0], f"function role.start(config) if config.is_bad then {CRASH} end end"
     deploy(db, "r", code, config={"is_bad": {"type": "boolean", "default": False}})
@@ -278,7 +278,7 @@ def test_a_start_that_ends_each_process_leaves_time_to_mend_it(workshop):
         assert Client(db).call("role.configure", "r", {"is_bad": False})["state"] == "healthy"
 
 
-def test_follow_ups_that_fill_the_memory_of_tasks_still_arrive(workshop):
+def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(workshop):
     db = workshop.cluster(1, memtx_memory=100 << 20).start()[0]
     code = """function role.tasks.large() note(1) end
     function role.tasks.cause(tx) tx.submit{task = 'w.large', queue = 'narrow', args = {('x'):rep(100000)}} end"""
@@ -295,7 +295,7 @@ def test_follow_ups_that_fill_the_memory_of_tasks_still_arrive(workshop):
     wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)
 
 
-def test_global_rows_that_were_refused_do_not_count_as_migrated_at_the_next_leader(workshop, tmp_path):
+def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(workshop, tmp_path):
     file = tmp_path / "failpoints"
     cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
@@ -306,7 +306,7 @@ def test_global_rows_that_were_refused_do_not_count_as_migrated_at_the_next_lead
     assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]
 
 
-def test_one_takes_its_computations_along_and_is_upgraded_where_the_new_version_belongs(workshop):
+def test_a_singleton_role_moves_with_its_computes_and_upgrades_at_its_new_placement(workshop):
     db, other = workshop.cluster(2).start()
     code = """role.tasks.a = {compute = function()
         rawset(outside, 'computing', fiber.self())

@@ -1,4 +1,5 @@
-"""An invalid start: it is refused with a code and a sentence that says what to do, and no other instance notices."""
+"""An invalid start fails with an error code and a message that says what to do, and does not affect other
+instances."""
 
 import re
 import socket
@@ -21,22 +22,22 @@ def one(shared_workshop):
 
 
 def refused(instance, code, *words):
-    """Starts it, waits for its end, and checks what it said."""
+    """Starts an instance, waits for it to exit, and checks the error in its log."""
     instance.start()
     return was_refused(instance, code, *words)
 
 
 def was_refused(instance, code, *words):
     assert instance.exit_code() == 1, instance.log()
-    said = re.search(r"refused with (\d+): (.*)", instance.log())
-    assert said and int(said[1]) == code, instance.log()
+    output = re.search(r"refused with (\d+): (.*)", instance.log())
+    assert output and int(output[1]) == code, instance.log()
     for word in words:
-        assert word in said[2]
-    return said[2]
+        assert word in output[2]
+    return output[2]
 
 
-def serves(cluster):
-    """The cluster is as it was."""
+def assert_serves(cluster):
+    """Asserts that the cluster is unchanged and serves queries."""
     status = cluster[0].status()
     assert [i["name"] for i in status["instances"]] == ["i1"]
     assert cluster[0].sql("SELECT 1") == [[1]]
@@ -70,7 +71,7 @@ def serves(cluster):
     ],
     ids=str,
 )
-def test_a_wrong_configuration(workshop, config, words):
+def test_an_invalid_option_is_refused(workshop, config, words):
     instance = workshop.instance()
     instance.config.update(config)
     refused(instance, CONFIG, *words)
@@ -87,23 +88,23 @@ def test_a_wrong_configuration(workshop, config, words):
         ("0.0.0.0:3301", ["advertise"]),
     ],
 )
-def test_an_address_that_is_none_of_ours(workshop, listen, words):
+def test_an_invalid_or_non_local_listen_address_is_refused(workshop, listen, words):
     instance = workshop.instance()
     instance.config["listen"] = listen
     refused(instance, CONFIG, *words)
 
 
 @pytest.mark.parametrize("missing", ["admin_password", "cluster_secret"])
-def test_an_open_address_without_passwords(workshop, missing):
+def test_a_public_listen_address_requires_passwords(workshop, missing):
     instance = workshop.instance()
     instance.config.update(listen=f"0.0.0.0:{instance.port}", advertise=instance.address)
     del instance.config[missing]
     refused(instance, CONFIG, missing)
 
 
-def test_a_port_in_use(workshop):
+def test_a_port_in_use_is_refused(workshop):
     instance = workshop.instance()
-    # Both without data and with.
+    # First with an empty data folder, then with data.
     for _ in range(2):
         with socket.create_server((instance.host, instance.port)):
             refused(instance, CONFIG, instance.address, "in use", "another listen")
@@ -114,7 +115,7 @@ def test_a_port_in_use(workshop):
 
 
 def tarantool(code, folder):
-    """Runs Lua in a process of its own: what it printed."""
+    """Runs Lua in a new Tarantool process and returns its output."""
     words = ["tarantool", "-e", f"{code} os.exit(0)"]
     done = subprocess.run(words, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
@@ -122,35 +123,35 @@ def tarantool(code, folder):
 
 
 @pytest.mark.parametrize("arguments", ["", "nil", "'x'", "{1, 2}", "{name = 'i1'}, 1"])
-def test_what_is_no_table_of_options(tmp_path, arguments):
+def test_start_requires_one_table_of_options(tmp_path, arguments):
     code = f"print(pcall(function() require('picodata').start({arguments}) end)) print(box.error.last().code)"
-    said = tarantool(code, tmp_path)
-    assert str(CONFIG) in said and "takes one table of options" in said
+    output = tarantool(code, tmp_path)
+    assert str(CONFIG) in output and "takes one table of options" in output
 
 
-def test_a_second_start_in_one_process(one):
+def test_a_second_start_in_one_process_is_refused(one):
     code = """
         local ok, err = pcall(require('picodata').start, {name = 'i2', data_dir = '/nonexistent'})
         return {ok, err.code, err.message}
     """
     ok, number, message = one[0].eval(code)[0]
     assert (ok, number) == (False, CONFIG) and "process of its own" in message
-    serves(one)
+    assert_serves(one)
 
 
-def test_a_process_that_has_called_box_cfg(tmp_path):
+def test_a_start_after_box_cfg_is_refused(tmp_path):
     options = {"name": "i1", "data_dir": str(tmp_path / "i1")}
     code = f"""
         {plain_storage(f"memtx_memory = {MEMORY}")}
         local ok, err = pcall(require('picodata').start, {lua(options)})
         print(err.code, err.message)
     """
-    said = tarantool(code, tmp_path)
-    assert said.startswith(f"{CONFIG}\t") and "box.cfg" in said and "new process" in said
+    output = tarantool(code, tmp_path)
+    assert output.startswith(f"{CONFIG}\t") and "box.cfg" in output and "new process" in output
     assert not (tmp_path / "i1").exists()
 
 
-def test_a_folder_with_data_of_a_plain_tarantool(workshop):
+def test_a_data_folder_of_a_plain_tarantool_is_refused(workshop):
     instance = workshop.instance()
     folder = instance.folder / "data"
     folder.mkdir()
@@ -163,27 +164,27 @@ def test_a_folder_with_data_of_a_plain_tarantool(workshop):
 
 
 @pytest.mark.parametrize("folder", ["/proc/picodata", "/proc", "/dev/null", "/dev/null/data"])
-def test_a_folder_that_can_not_be_written(workshop, folder):
+def test_an_unwritable_data_folder_is_refused(workshop, folder):
     refused(workshop.instance(data_dir=folder), CONFIG, folder, "data_dir takes a folder")
 
 
-def test_a_folder_that_another_process_runs_on(one, workshop):
+def test_a_data_folder_in_use_by_another_process_is_refused(one, workshop):
     second = workshop.instance(cluster="test", data_dir=one[0].config["data_dir"], peers=one.peers)
     refused(second, CONFIG, "another process runs on this folder", "data_dir of its own")
-    serves(one)
+    assert_serves(one)
 
 
-def test_a_folder_of_another_instance_or_cluster(workshop):
+def test_a_data_folder_of_another_instance_or_cluster_is_refused(workshop):
     cluster = workshop.cluster(1).start()
     folder = cluster[0].config["data_dir"]
     cluster.stop()
     same = {"data_dir": folder, "peers": cluster.peers}
     refused(workshop.instance(name="i2", cluster="test", **same), CONFIG, '"i1"', "data_dir of its own")
     refused(workshop.instance(name="i1", cluster="other", **same), FOREIGN_CLUSTER, '"test"', "data_dir of its own")
-    serves(cluster.start())
+    assert_serves(cluster.start())
 
 
-def test_a_folder_whose_identity_is_damaged(workshop):
+def test_a_damaged_identity_file_is_refused(workshop):
     cluster = workshop.cluster(1).start()
     cluster.stop()
     identity = cluster[0].folder / "data" / "picodata.identity"
@@ -191,11 +192,11 @@ def test_a_folder_whose_identity_is_damaged(workshop):
     identity.write_bytes(whole[: len(whole) // 2])
     refused(cluster[0], CORRUPTED, "picodata.identity", "expel")
     identity.write_bytes(whole)
-    serves(cluster.start())
+    assert_serves(cluster.start())
 
 
-def test_a_founder_that_lost_its_data_and_knows_nobody_else(workshop):
-    """Another cluster would be founded under the identity of the one that is gone."""
+def test_a_sole_instance_that_lost_its_data_is_refused(workshop):
+    """Otherwise it would bootstrap a new cluster under the identity of the lost one."""
     cluster = workshop.cluster(1).start()
     cluster.stop()
     for file in (cluster[0].folder / "data").iterdir():
@@ -204,35 +205,35 @@ def test_a_founder_that_lost_its_data_and_knows_nobody_else(workshop):
     refused(cluster[0], CONFIG, "finds no other member of its cluster", "peers")
 
 
-def test_a_taken_name(one, workshop):
+def test_a_name_already_in_the_cluster_is_refused(one, workshop):
     refused(workshop.instance(name="i1", cluster="test", peers=one.peers), NAME_TAKEN, '"i1"')
-    serves(one)
+    assert_serves(one)
 
 
-def test_a_name_that_another_starts_with_at_the_same_time(workshop):
+def test_two_instances_starting_with_the_same_name_are_detected(workshop):
     first = workshop.instance(folder_name="first")
     second = workshop.instance(folder_name="second", peers=[first.address])
     first.config["peers"] = [second.address]
     first.start()
     second.start()
-    # The instance that is asked first refuses the other.
+    # The instance that receives the first request refuses the other.
     wait_until(lambda: not (first.is_running() and second.is_running()), "one of them to give up")
     for ended in [i for i in (first, second) if not i.is_running()]:
         was_refused(ended, NAME_TAKEN, '"i1"')
 
 
-def test_a_peer_of_another_cluster(one, workshop):
+def test_a_peer_of_another_cluster_is_refused(one, workshop):
     refused(workshop.instance(name="i9", cluster="other", peers=one.peers), FOREIGN_CLUSTER, '"test"', "peers")
-    serves(one)
+    assert_serves(one)
 
 
-def test_a_wrong_secret(one, workshop):
+def test_a_wrong_cluster_secret_is_refused(one, workshop):
     stranger = workshop.instance(name="i9", cluster="test", peers=one.peers, cluster_secret="wrong")
     refused(stranger, ACCESS_DENIED, "cluster_secret")
-    serves(one)
+    assert_serves(one)
 
 
-def test_a_peer_that_is_a_plain_tarantool(workshop, tmp_path):
+def test_a_peer_that_is_a_plain_tarantool_is_refused(workshop, tmp_path):
     plain = f"127.0.0.1:{ports.take()}"
     storage = plain_storage(f"listen = '{plain}', memtx_memory = {MEMORY}")
     code = f"{storage} print('serves') io.stdout:flush()"
@@ -246,29 +247,29 @@ def test_a_peer_that_is_a_plain_tarantool(workshop, tmp_path):
         process.wait()
 
 
-def test_peers_that_nobody_is_at(workshop):
+def test_unreachable_peers_fail_the_start_after_join_timeout(workshop):
     instance = workshop.instance(name="i2", peers=["127.0.0.1:1"], join_timeout=0.5)
     refused(instance, TIMEOUT, "127.0.0.1:1", "all peers have to run")
 
 
-def test_a_start_says_what_it_waits_for(workshop):
-    """On the terminal or in the log that it was given, and to an administrator who asks it."""
+def test_a_starting_instance_reports_what_it_waits_for(workshop):
+    """It reports on the terminal or in its log file, and to an administrator who calls `status`."""
     silent = f"127.0.0.1:{ports.take()}"
     log = workshop.folder / "waits.log"
-    told = workshop.instance(peers=[silent])
+    on_terminal = workshop.instance(peers=[silent])
     logging = workshop.instance(name="i2", peers=[silent], log=str(log))
-    told.start(), logging.start()
-    wait_until(lambda: f"{silent} can not be reached" in told.log(), "a line on the terminal")
+    on_terminal.start(), logging.start()
+    wait_until(lambda: f"{silent} can not be reached" in on_terminal.log(), "a line on the terminal")
     wait_until(lambda: log.exists() and f"{silent} can not be reached" in log.read_text(), "a line in the log")
     with pytest.raises(DatabaseError) as refused:
-        told.status()
+        on_terminal.status()
     assert refused.value.args[0] == NOT_READY and silent in refused.value.args[1]
     with pytest.raises(DatabaseError) as refused:
-        told.connect(password="wrong")
+        on_terminal.connect(password="wrong")
     assert silent not in str(refused.value)
 
 
-def test_a_member_without_a_majority_says_who_is_missing(workshop):
+def test_a_member_without_a_majority_logs_the_missing_voters(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster.stop()

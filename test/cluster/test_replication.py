@@ -1,4 +1,4 @@
-"""What is acknowledged is in the log of every member in sync, and survives the death of its master."""
+"""An acknowledged write is in the WAL of every in-sync member, and survives the loss of its master."""
 
 import threading
 
@@ -11,7 +11,7 @@ WRITES_BEFORE = 200
 WRITES_AFTER = 200
 
 
-# Of each connection of a process the port at the other end, TCP_NODELAY, TCP_QUICKACK and TCP_USER_TIMEOUT.
+# Returns, for each connection of the process, the remote port, TCP_NODELAY, TCP_QUICKACK and TCP_USER_TIMEOUT.
 CONNECTIONS = """
     local ffi = require('ffi')
     pcall(ffi.cdef, [[
@@ -33,7 +33,7 @@ CONNECTIONS = """
 
 
 def connections(instance):
-    """The last number of each is 0 for those that Tarantool has made."""
+    """TCP_USER_TIMEOUT, the last field, is 0 for connections that Tarantool opened."""
     return instance.eval(CONNECTIONS)[0]
 
 
@@ -43,7 +43,7 @@ def cluster(workshop):
 
 
 class Writer(threading.Thread):
-    """Inserts rows 0, step, 2 * step, ... shifted by its number, and remembers which were acknowledged."""
+    """Inserts the keys number, number + step, number + 2 * step, ... and records which were acknowledged."""
 
     def __init__(self, instance, number, step):
         super().__init__(daemon=True)
@@ -57,11 +57,11 @@ class Writer(threading.Thread):
                 self.connection.call("picodata.crud.insert", ("t", [key, key]))
                 self.acknowledged.append(key)
             except tarantool.error.DatabaseError:
-                pass  # Not acknowledged: it may be there or not.
+                pass  # Not acknowledged: the row may or may not exist.
             key += self.step
 
 
-def test_rows_share_packets_on_the_way_to_a_follower_and_nowhere_else(workshop):
+def test_nagles_algorithm_is_enabled_only_on_the_replication_connection(workshop):
     cluster = workshop.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     master = cluster.master_of(cluster[0].status()["replicasets"][0]["name"])
@@ -69,21 +69,21 @@ def test_rows_share_packets_on_the_way_to_a_follower_and_nowhere_else(workshop):
 
     master.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
 
-    def is_so():
-        # Answers go with acknowledgements from now on, unless the kernel is asked for others again and again.
+    def has_expected_options():
+        # With this traffic the kernel switches to delayed ACKs, unless TCP_QUICKACK is set again and again.
         for key in range(50):
             master.call("crud.replace_many", "t", [[key, 1], [key + 50, 1]])
         without_delay = [[nodelay for _, nodelay, _, _ in connections(i)].count(0) for i in (master, follower)]
         from_master = [c for c in connections(follower) if c[0] == master.port and c[3] == 0]
         return without_delay == [1, 0] and [quickack for _, _, quickack, _ in from_master] == [1]
 
-    wait_until(is_so, "the follower to be known")
+    wait_until(has_expected_options, "the follower to be known")
     follower.kill()
     follower.start()
-    wait_until(is_so, "the follower to follow again")
+    wait_until(has_expected_options, "the follower to follow again")
 
 
-def test_replicas_have_what_was_acknowledged(cluster):
+def test_replicas_have_every_acknowledged_row(cluster):
     asked = cluster[0]
     for key in range(100):
         asked.call("crud.insert", "t", [key, key])
@@ -91,8 +91,8 @@ def test_replicas_have_what_was_acknowledged(cluster):
         assert rows == 2 * (key + 1), "both members of a replicaset have the row when it is acknowledged"
 
 
-def test_nobody_follows_a_replica(cluster):
-    """So that what only an old master has is never brought to the others when it comes back."""
+def test_no_instance_replicates_from_a_replica(cluster):
+    """Otherwise rows that only an old master has could reach the others when it returns."""
     follows = "local n = 0 for _, m in pairs(box.info.replication) do n = n + (m.upstream and 1 or 0) end return n"
     masters = {r["master"] for r in cluster[0].status()["replicasets"]}
 
@@ -137,7 +137,7 @@ def bucket_of(instance, key):
     return instance.call("bucket_id", "t", key)
 
 
-def test_a_write_that_too_few_have_is_unknown_and_reads_go_on(workshop):
+def test_an_under_replicated_write_is_unknown_and_other_buckets_stay_readable(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     asked = cluster[0]
     name = asked.status()["replicasets"][0]["name"]

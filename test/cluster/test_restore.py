@@ -1,4 +1,4 @@
-"""Single instances that start on an old copy of their data never serve buckets that the copy lacks."""
+"""An instance restored from an old backup never serves buckets that the backup lacks."""
 
 import shutil
 
@@ -9,7 +9,7 @@ from programs import CODES, refusal
 ROWS = 300
 
 
-def filled(workshop, replication_factor):
+def start_and_fill(workshop, replication_factor):
     cluster = workshop.cluster(3, replication_factor, bucket_count=300).start().wait_balanced()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
@@ -32,12 +32,12 @@ def restore(instance, folder):
     return instance.start()
 
 
-def home(asked, instance):
+def replicaset_of(asked, instance):
     return next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == instance.name)
 
 
 def set_weight(asked, replicaset, weight):
-    """Waits until buckets have moved for it. Returns how many more the replicaset has."""
+    """Sets a weight and waits for the moves. Returns the change in the replicaset's bucket count."""
     before = asked.replicaset(replicaset)["buckets"]
     asked.call("set_weight", replicaset, weight)
 
@@ -47,18 +47,18 @@ def set_weight(asked, replicaset, weight):
     return wait_until(gained, "buckets to move")
 
 
-def held(instance):
+def local_keys(instance):
     return {row[1] for row in instance.eval("return box.space.t:select()")[0]}
 
 
-def test_buckets_that_came_after_the_backup_are_refused_until_they_are_given_up(workshop, tmp_path):
-    cluster = filled(workshop, 1)
+def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_the_loss(workshop, tmp_path):
+    cluster = start_and_fill(workshop, 1)
     asked, restored = cluster[0], cluster[2]
-    name, kept = home(asked, restored), held(restored)
+    name, kept = replicaset_of(asked, restored), local_keys(restored)
     back_up(restored, tmp_path / "copy")
     gained = set_weight(asked, name, 4)
-    lost = held(restored) - kept
-    assert kept <= held(restored) and lost
+    lost = local_keys(restored) - kept
+    assert kept <= local_keys(restored) and lost
     restore(restored, tmp_path / "copy")
     wait_until(lambda: "after the backup" in asked.status()["unserved"][0], "status to tell")
     assert asked.status()["unserved_buckets"] == gained
@@ -69,7 +69,7 @@ def test_buckets_that_came_after_the_backup_are_refused_until_they_are_given_up(
         refusal("CORRUPTED", instance.call, "crud.insert", "t", [min(lost)])
         assert instance.call("crud.get", "t", min(kept))["rows"] == [[min(kept)]]
 
-    # Nor do they go to others, which would serve them empty.
+    # The buckets must not move to other replicasets either, which would serve them empty.
     asked.call("set_weight", name, 0)
     wait_until(lambda: any("since a restore" in item["why"] for item in asked.status()["work"]), "moves to wait")
     assert asked.status()["unserved_buckets"] == gained
@@ -84,9 +84,9 @@ def test_buckets_that_came_after_the_backup_are_refused_until_they_are_given_up(
 
 
 def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(workshop, tmp_path):
-    cluster = filled(workshop, 1)
+    cluster = start_and_fill(workshop, 1)
     asked, restored = cluster[0], cluster[2]
-    name = home(asked, restored)
+    name = replicaset_of(asked, restored)
     set_weight(asked, name, 4)
     back_up(restored, tmp_path / "copy")
     assert set_weight(asked, name, 1) < 0
@@ -99,22 +99,22 @@ def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(worksh
 
 
 def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tmp_path):
-    cluster = filled(workshop, 3)
+    cluster = start_and_fill(workshop, 3)
     restored = cluster.master_of("default_1")
     asked = next(i for i in cluster if i is not restored)
     back_up(restored, tmp_path / "copy")
     for first in (ROWS, 2 * ROWS):
-        # The second time, the copy has a Raft id that the instance has given up.
+        # The second time, the backup has a Raft id that the instance no longer uses.
         asked.call("crud.insert_many", "t", [[n] for n in range(first, first + ROWS)])
         asked.call("set_setting", "replace_after_s", first)
         restore(restored, tmp_path / "copy")
-        wait_until(lambda n=first + ROWS: len(held(restored)) == n, "it to get all rows")
+        wait_until(lambda n=first + ROWS: len(local_keys(restored)) == n, "it to get all rows")
         cluster.wait_whole().wait_in_sync()
         assert restored.sql("SELECT count(*) FROM t") == [[first + ROWS]]
 
 
-def test_a_copy_from_before_a_replacement_is_refused(workshop, tmp_path):
-    cluster = filled(workshop, 3)
+def test_a_backup_from_before_a_replacement_is_refused(workshop, tmp_path):
+    cluster = start_and_fill(workshop, 3)
     asked, restored = cluster[0], cluster[2]
     back_up(restored, tmp_path / "copy")
     restored.kill()

@@ -1,4 +1,5 @@
-"""Every statement, and every function that goes by what it names, asked by everybody on every instance."""
+"""Checks every statement, and every function authorized by the objects that it names, for every user on every
+instance."""
 
 import itertools
 
@@ -8,14 +9,15 @@ import tarantool
 from harness import connect
 from test_users import ACCESS_DENIED, PASSWORD, functions
 
-# Tarantool's own refusal, which `guest` gets.
+# Tarantool's own access error, which `guest` gets.
 NO_ACCESS = 42
 ROW, OBJECT, ADDS = [1, 1], {"id": 1, "v": 1}, [["+", "v", 1]]
 READ, INSERT, UPDATE, DELETE, TRUNCATE = (
     f"{right} ON t" for right in ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"]
 )
 CREATE, EXECUTE = "CREATE ON SCHEMA public", "EXECUTE ON PROCEDURE p"
-# A function, its arguments, and the rights that it takes together. What makes things meets a name that is taken.
+# A function, its arguments, and all privileges that it needs. CREATE statements use a taken name, so that they change
+# nothing.
 GRANTABLE = [
     *[(f"crud.{name}", ("t",), [READ]) for name in ("select", "count", "min", "max", "len")],
     *[
@@ -60,7 +62,7 @@ GRANTABLE = [
     ],
     ("create_table", ({"name": "s", "columns": [["id", "int"]], "primary_key": ["id"]},), [CREATE]),
 ]
-OWNERS = [
+OWNER_ONLY = [
     ("create_index", ("t", {"name": "more", "columns": ["v"]})),
     ("drop_table", ("t",)),
     *[
@@ -81,12 +83,18 @@ OWNERS = [
         ]
     ],
 ]
-ADMINS = ["CREATE USER u", "ALTER ROLE team LOGIN", "DROP ROLE team", "GRANT team TO stranger", "DROP OWNED BY admin"]
+ADMIN_ONLY = [
+    "CREATE USER u",
+    "ALTER ROLE team LOGIN",
+    "DROP ROLE team",
+    "GRANT team TO stranger",
+    "DROP OWNED BY admin",
+]
 OBJECTS = """DROP VIEW IF EXISTS w; DROP TABLE IF EXISTS t; DROP SEQUENCE IF EXISTS s; DROP ROUTINE IF EXISTS p, f;
     CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE INDEX i ON t (v); CREATE VIEW w AS SELECT id FROM t;
     CREATE SEQUENCE s; CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1';
     CREATE FUNCTION f() RETURNS INT LANGUAGE sql AS 'SELECT 1'"""
-# The arguments of each, from a task of admin's that is claimed.
+# For each function, builds its arguments from a claimed task that admin submitted.
 PROGRAMS = {
     "role.call": lambda _: ["r.f"],
     **dict.fromkeys(["task.submit", "task.run"], lambda _: [{"task": "r.inside"}]),
@@ -96,8 +104,8 @@ PROGRAMS = {
     **dict.fromkeys(["task.get", "task.wait", "task.cancel"], lambda task: [task["id"]]),
 }
 USERS = ["stranger", "grantee", "member", "owner"]
-# ALREADY_EXISTS, DUPLICATE_KEY and IN_USE come to those who may.
-AFTER_RIGHTS = {20105, 20109, 20113}
+# ALREADY_EXISTS, DUPLICATE_KEY and IN_USE occur only after authorization has passed.
+ERRORS_AFTER_AUTHORIZATION = {20105, 20109, 20113}
 
 
 class Matrix:
@@ -119,14 +127,18 @@ class Matrix:
             self.admin.sql(f"GRANT {right} TO {to}")
 
     def check(self, function, arguments, allowed, instances=range(4)):
-        """Those who may come last, since they change things."""
+        """Calls the function as each user. Allowed users go last, because their calls change things."""
         for user, at in itertools.product(sorted(self.connections, key=lambda user: user in allowed), instances):
             try:
                 self.connections[user][at].call(f"picodata.{function}", arguments)
                 assert user in allowed, (user, at)
             except tarantool.error.DatabaseError as error:
                 refusal = NO_ACCESS if user == "guest" else ACCESS_DENIED
-                assert error.args[0] in (AFTER_RIGHTS if user in allowed else {refusal}), (user, at, error)
+                assert error.args[0] in (ERRORS_AFTER_AUTHORIZATION if user in allowed else {refusal}), (
+                    user,
+                    at,
+                    error,
+                )
 
 
 @pytest.fixture(scope="module")
@@ -134,13 +146,13 @@ def matrix(cluster):
     return Matrix(cluster)
 
 
-def test_no_function_is_left_out():
-    tried = {call[0] for call in GRANTABLE + OWNERS} | set(PROGRAMS)
+def test_the_matrix_covers_every_function_authorized_by_name():
+    tried = {call[0] for call in GRANTABLE + OWNER_ONLY} | set(PROGRAMS)
     assert tried == {name for name, asks in functions() if asks == "by_names"}
 
 
 @pytest.mark.parametrize(("function", "arguments", "rights"), GRANTABLE, ids=str)
-def test_it_takes_all_of_its_rights_and_no_more(matrix, function, arguments, rights):
+def test_each_call_needs_exactly_its_listed_privileges(matrix, function, arguments, rights):
     for lacking in rights:
         matrix.renew()
         matrix.grant({READ, INSERT, UPDATE, DELETE, TRUNCATE, CREATE, EXECUTE} - {lacking}, "PUBLIC")
@@ -152,21 +164,21 @@ def test_it_takes_all_of_its_rights_and_no_more(matrix, function, arguments, rig
     matrix.check(function, arguments, set(USERS))
 
 
-@pytest.mark.parametrize(("function", "arguments"), OWNERS, ids=str)
-def test_no_right_makes_an_owner(matrix, function, arguments):
+@pytest.mark.parametrize(("function", "arguments"), OWNER_ONLY, ids=str)
+def test_owner_only_statements_are_denied_despite_all_privileges(matrix, function, arguments):
     for instance in range(4):
         matrix.renew()
         matrix.grant([CREATE, "ALL ON t, w", "ALL ON SEQUENCE s", "ALL ON ROUTINE p, f"], "grantee, team")
         matrix.check(function, arguments, {"owner"}, [instance])
 
 
-@pytest.mark.parametrize("text", ADMINS)
-def test_users_are_admins_affair(matrix, text):
+@pytest.mark.parametrize("text", ADMIN_ONLY)
+def test_only_admin_can_manage_users(matrix, text):
     matrix.check("sql", (text,), set())
 
 
 @pytest.mark.parametrize("function", PROGRAMS)
-def test_programs_take_execute_and_tasks_are_their_submitters(matrix, function):
+def test_role_functions_need_execute_and_tasks_are_private_to_their_submitters(matrix, function):
     db = matrix.admin
     programs.deploy(db, "r", "role.functions.f, role.tasks.inside, role.tasks.outside = me, function() end, {}")
     db.sql("GRANT EXECUTE ON FUNCTION r.f, r.inside, r.outside TO team")
@@ -182,13 +194,13 @@ def test_programs_take_execute_and_tasks_are_their_submitters(matrix, function):
 
 
 SECRET = "classified"
-# Names of a table `wages`, and names that mean no table.
+# Spellings that resolve to the table `wages`, and spellings that resolve to no table.
 SPELLINGS = ["wages", "WAGES", '"wages"', "public.wages", '"public"."wages"', "PUBLIC . /* */ Wages"]
 MISSPELLINGS = ["hr.wages", '"PUBLIC".wages', "information_schema.wages", '"pico$whole".wages', "db.public.wages"]
 BY_KEY = "SELECT note FROM {} WHERE id = 1"
 INTO = "DECLARE v TEXT; BEGIN SELECT note INTO v FROM {} WHERE id = 1;"
-# Statements that show the secret to a user who may read it, in an answer or in an error. Each user owns a table `mine`,
-# and all names that begin with this word get the user's name.
+# Statements that reveal the secret, in a result or an error, to a user who may read it. Each user owns a table `mine`;
+# in every name, `mine` is replaced by the user's name.
 READS = {
     "by key": [BY_KEY],
     "scan": ["SELECT max(note) FROM {}"],
@@ -227,7 +239,7 @@ READS = {
         {"task": "mine_p", "table": "wages", "key": 1, "attempts": 1},
     ],
 }
-# A transaction takes statements by key only with the plain name of a table.
+# A transaction accepts statements by key only with an unqualified table name.
 ONLY_PLAIN = {"transaction"}
 WRITES = [
     "INSERT INTO {} VALUES (2, 'x')",
@@ -255,7 +267,7 @@ class Names:
             self.see(name, ["CREATE TABLE mine (id INT PRIMARY KEY, v TEXT)", "INSERT INTO mine VALUES (1, '')"])
 
     def see(self, user, steps):
-        """All that a user gets from the steps, up to the first error, and the code of that."""
+        """Runs the steps until the first error. Returns everything that the user saw, and the error code."""
         seen = []
         try:
             for step in steps:
@@ -284,7 +296,7 @@ def names(cluster):
 
 
 @pytest.mark.parametrize("way", READS)
-def test_no_name_reads_a_table_without_the_right(names, way):
+def test_no_spelling_of_a_table_name_bypasses_the_select_privilege(names, way):
     for name in SPELLINGS:
         seen, _ = names.read("refused", way, name)
         assert SECRET not in seen and "no right to SELECT" in seen, (name, seen)
@@ -296,7 +308,7 @@ def test_no_name_reads_a_table_without_the_right(names, way):
 
 
 @pytest.mark.parametrize("text", WRITES)
-def test_no_name_writes_a_table_without_the_right(names, text):
+def test_no_spelling_of_a_table_name_bypasses_write_privileges(names, text):
     for name in SPELLINGS + MISSPELLINGS:
         seen, code = names.see("allowed", [text.format(name)])
         assert code == ACCESS_DENIED or name in MISSPELLINGS and code, (name, seen)
@@ -311,12 +323,12 @@ def test_no_name_writes_a_table_without_the_right(names, text):
         "WITH wages AS (SELECT 7 AS id, 'own' AS note) SELECT note FROM wages, ids WHERE ids.id = 1",
     ],
 )
-def test_a_with_hides_a_table_in_all_parts_of_its_statement(names, text):
+def test_a_cte_shadows_a_table_in_all_parts_of_its_statement(names, text):
     assert names.users["refused"].sql(text.replace("mine", "refused")) == [["own"]]
 
 
-def test_a_with_hides_no_table_from_authorization_alone(names):
-    """Subqueries in RETURNING and DO UPDATE are computed by queries of their own."""
+def test_a_cte_that_shadows_a_table_does_not_bypass_authorization(names):
+    """Subqueries in RETURNING and DO UPDATE run as separate queries."""
     shadow = "WITH wages AS (SELECT 'own' AS note FROM ids) "
     for text in [
         "UPDATE mine SET v = '' RETURNING (SELECT note FROM wages)",
@@ -325,7 +337,7 @@ def test_a_with_hides_no_table_from_authorization_alone(names):
         assert SECRET not in names.see("refused", [shadow + text])[0]
 
 
-def test_a_lateral_item_does_not_read_the_changed_table_for_free(names):
+def test_reading_the_target_table_through_lateral_needs_the_select_privilege(names):
     names.admin.sql("GRANT UPDATE, DELETE ON wages TO refused")
     try:
         for text in [

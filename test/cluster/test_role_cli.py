@@ -1,4 +1,4 @@
-"""`picodata role`, and the commands of the README and the tutorial as they stand there."""
+"""`picodata role`, and the commands in the README and the tutorial exactly as written."""
 
 import itertools
 import json
@@ -28,7 +28,7 @@ def test_a_new_role_passes_its_tests_until_it_is_broken(tmp_path):
 
 
 @pytest.mark.parametrize("encoding", ["utf_8_sig", "utf_16"])
-def test_files_may_be_as_editors_save_them(cluster, tmp_path, encoding):
+def test_role_files_may_have_a_byte_order_mark_and_crlf(cluster, tmp_path, encoding):
     folder, at = tmp_path / encoding, address(cluster[0])
     role("new", folder)
     for file in folder.rglob("*.*"):
@@ -42,7 +42,7 @@ def test_files_may_be_as_editors_save_them(cluster, tmp_path, encoding):
     assert "dropped" in role("drop", encoding, at)
 
 
-def test_watch_deploys_at_each_save_and_outlasts_mistakes(cluster, tmp_path):
+def test_watch_deploys_on_each_save_and_survives_errors(cluster, tmp_path):
     folder, at = tmp_path / "watched", address(cluster[0])
     role("new", folder)
     code, out = (folder / "init.lua").read_text(), tmp_path / "out"
@@ -117,20 +117,21 @@ def test_call_prints_all_digits(cluster):
     assert role("call", "digits.echo", "[[1234567890123.45]]", address(cluster[0])) == "[1234567890123.45]\n"
 
 
-def test_wrong_words_are_named(cluster, tmp_path):
+def test_usage_errors_name_the_invalid_argument(cluster, tmp_path):
     assert "--wach" in role("deploy", tmp_path, "--wach", status=2)
     assert "needs a folder" in role("deploy", status=2)
     assert "role.yaml" in role("deploy", tmp_path, address(cluster[0]), status=1)
 
 
-def test_the_example_in_rust_computes(cluster):
+def test_the_rust_example_runs_as_a_task(cluster):
     code = "role.tasks.a = {compute = 'checksum.adler32', apply = function(_, sum) return {sum} end}"
     programs.deploy(cluster[0], "native", code)
     assert programs.run(cluster[0], "native.a", None, "some text")["result"] == [zlib.adler32(b"some text")]
 
 
 def follow(text, db, folder):
-    """Writes the files of a page, whose first lines name them, and runs its commands; `...` stands for any output."""
+    """Runs the examples of a page: writes each file, named in its first line, and runs each command. In the expected
+    output `...` matches anything."""
     env = {**environment(), "DB": address(db)}
     env["PATH"] = f"{PROGRAM.parent}:{env['PATH']}"
     blocks = re.findall(r"```(\w+)\n(.*?)```", text, re.DOTALL)
@@ -148,11 +149,11 @@ def follow(text, db, folder):
             assert re.fullmatch(pattern, out.strip(), re.DOTALL), f"{command}\n{out}"
 
 
-def test_the_readme_leads_to_a_function_of_ones_own(cluster, tmp_path):
+def test_the_readme_example_deploys_and_calls_a_function(cluster, tmp_path):
     follow((ROOT / "README.md").read_text().split("## Run your own code")[1].split("\n## ")[0], cluster[0], tmp_path)
 
 
-def test_the_tutorial_under_load(workshop, tmp_path):
+def test_the_tutorial_works_under_load(workshop, tmp_path):
     db, other, *_ = workshop.pairs()
     beginning, changes = (ROOT / "docs/tutorial.md").read_text().split("## Upgrade")
     follow(beginning, db, tmp_path)

@@ -1,4 +1,4 @@
-"""The migrations of roles run once, in order, and are undone automatically only where no older data can be lost."""
+"""Role migrations run once, in order, and are undone automatically only if no existing data can be lost."""
 
 import pytest
 from harness import wait_until
@@ -24,7 +24,7 @@ def columns(db, table):
     return [column["name"] for column in db.call("sql", f"SELECT * FROM {table}")["metadata"]]
 
 
-# The way up, the way down, and what the error says about it.
+# The up statements, the down statements, and words that the error must contain.
 ADOPTIONS = {
     "table": ("CREATE TABLE IF NOT EXISTS @ (id INT PRIMARY KEY, v TEXT)", "DROP TABLE @", 'drop table "@"'),
     "column": ("ALTER TABLE @ ADD COLUMN IF NOT EXISTS v TEXT", "ALTER TABLE @ DROP COLUMN v", 'drop column "v"'),
@@ -86,7 +86,7 @@ def test_a_failed_deploy_keeps_the_only_copy_of_a_column_that_it_cleared(db):
     assert db.sql("SELECT email FROM people") == [["kept"]]
 
 
-def test_files_without_a_number_of_their_own_run_in_a_new_cluster(db):
+def test_unnumbered_files_run_in_a_new_cluster(db):
     texts = {"init": "CREATE TABLE trail (id INT PRIMARY KEY, v TEXT)", "seed": "INSERT INTO trail VALUES (1, '')"}
     texts |= {name: f"UPDATE trail SET v = v || ' {name}'" for name in ["v1_step2", "v1_step10", "V2__a"]}
     files = {f"migrations/{name}.sql": text for name, text in texts.items()}
@@ -103,7 +103,7 @@ def test_files_without_a_number_of_their_own_run_in_a_new_cluster(db):
     assert "same number" in refusal("ALREADY_EXISTS", deploy, db, "trail", version="2", more=late)
 
 
-def test_files_in_folders_without_a_number_run_in_the_order_of_their_numbers(db):
+def test_files_in_unnumbered_folders_run_in_the_order_of_their_numbers(db):
     texts = {
         "schema/001_a": "CREATE TABLE sorted (id INT PRIMARY KEY, v TEXT); INSERT INTO sorted VALUES (1, '')",
         **{name: f"UPDATE sorted SET v = v || ' {name}'" for name in ["data/002_a", "003_a", "a/010_a", "b/c/010_a"]},
@@ -143,7 +143,7 @@ def test_errors_count_lines_from_the_beginning_of_the_file(db, rest, code, place
     assert f"at {place}\n" in refusal(code, deploy, db, "placed", more=numbered(text))
 
 
-def test_no_migration_runs_again_under_another_name(db):
+def test_a_renamed_migration_does_not_run_again(db):
     first = numbered("CREATE TABLE price (id INT PRIMARY KEY, n INT); INSERT INTO price VALUES (1, 5)")
     cents = "UPDATE price SET n = n * 100"
     deploy(db, "prices", more={**first, "migrations/005_cnets.sql": cents})
@@ -169,7 +169,7 @@ def test_line_ends_comments_and_layout_do_not_change_a_migration(db):
     assert "other statements" in refusal("ALREADY_EXISTS", deploy, db, "layout", version="3", more=other)
 
 
-def test_an_empty_migration_counts_only_once_it_has_statements(db):
+def test_an_empty_migration_is_not_recorded_until_it_has_statements(db):
     for text in ["", "-- up\n\n-- down\n"]:
         assert deploy(db, "draft", more=numbered(text), options={"draft": True})["migrations"] == []
     deploy(db, "draft", more=numbered("CREATE TABLE draft (id INT PRIMARY KEY)"), options={"draft": True})
@@ -186,13 +186,13 @@ def test_an_empty_migration_counts_only_once_it_has_statements(db):
         ("SET search_path = shop; CREATE TABLE a (id INT PRIMARY KEY)", "search_path"),
     ],
 )
-def test_a_migration_that_may_be_misread_is_refused_before_any_runs(db, text, words):
+def test_an_ambiguous_migration_is_refused_before_any_migration_runs(db, text, words):
     files = numbered("CREATE TABLE early (id INT PRIMARY KEY)", text)
     assert words in refusal("CONFIG", deploy, db, "misread", more=files)
     assert db.sql("SELECT name FROM _pico_table WHERE name IN ('early', 'a')") == []
 
 
-def test_prose_a_temporary_table_and_the_header_of_a_dump_are_accepted(db):
+def test_ordinary_comments_a_staging_table_and_a_dump_header_are_accepted(db):
     text = """SET statement_timeout = 0; SET client_encoding = 'UTF8';
         CREATE TABLE paid (id INT PRIMARY KEY); CREATE TABLE staging (id INT PRIMARY KEY);
         -- Down payments come first
@@ -203,7 +203,7 @@ def test_prose_a_temporary_table_and_the_header_of_a_dump_are_accepted(db):
     assert db.sql("SELECT * FROM paid") == [[1]]
 
 
-def test_down_undoes_what_a_failed_or_abandoned_version_left(db):
+def test_rollback_with_down_undoes_migrations_of_failed_or_rolled_back_versions(db):
     texts = ["CREATE TABLE wide (id INT PRIMARY KEY)"]
     texts += [f"ALTER TABLE wide ADD {name} TEXT;\n-- down\nALTER TABLE wide DROP COLUMN {name}" for name in "ab"]
     deploy(db, "wide", more=numbered(*texts[:1]))

@@ -9,7 +9,7 @@ from harness import wait_until
 from programs import deploy, refusal
 from workers import Worker
 
-# Answers each line with the version, until the client leaves.
+# Replies to each line with the version, until the client disconnects.
 HANDLER = "function(peer) while peer:read('\\n') ~= '' do peer:write(VERSION .. '\\n') end end"
 SERVE = f"local server function role.start() server = assert(LIBRARY.tcp_server('127.0.0.1', PORT, {HANDLER})) end"
 STOP = " function role.stop() server:close() end"
@@ -49,7 +49,7 @@ def is_open(port):
         ("stopping", "require('socket')", STOP, "all"),
         ("careless", "require('socket')", "", "all"),
         ("single", "require('socket')", STOP, "one"),
-        # As an HTTP server that is installed on the machine does.
+        # Uses the global socket module, as an HTTP server installed on the machine does.
         ("installed", "outside.require('socket')", STOP, "all"),
     ],
 )
@@ -57,12 +57,12 @@ def test_upgrades_and_restarts_refuse_no_connection_and_drop_closes_the_port(db,
     port, seen, has_seen = ports.take(), [], threading.Event()
     code, rest = serving(port, library) + stop, {"place": place, "config": {"word": {"default": "a"}}}
 
-    def ask(_):
+    def poll_version(_):
         seen.append(version_on(port))
         has_seen.set()
 
     deploy(db, name, code, **rest)
-    client = Worker(ask)
+    client = Worker(poll_version)
     client.start()
     has_seen.wait()
     for version in "23":
@@ -79,7 +79,7 @@ def test_upgrades_and_restarts_refuse_no_connection_and_drop_closes_the_port(db,
     assert version_on(port) == "4"
 
 
-def test_a_connection_ends_on_its_version_and_a_failed_version_gets_none(db):
+def test_an_open_connection_stays_on_its_version_and_a_failed_version_accepts_none(db):
     port = ports.take()
     deploy(db, "web", serving(port) + STOP)
     failing = f" function role.check() note(require('socket').tcp_connect('127.0.0.1', {port})) return false end"
@@ -111,6 +111,6 @@ def test_a_unix_socket_is_upgraded_and_removed(db, tmp_path_factory):
     wait_until(lambda: not path.exists(), "the file to be removed")
 
 
-def test_a_port_that_is_in_use_is_named(db):
+def test_a_port_in_use_is_named_in_the_error(db):
     message = refusal("ROLE_FAILED", deploy, db, "late", serving(db.address.split(":")[1]))
     assert "in use" in message and db.address in message, message

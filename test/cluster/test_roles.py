@@ -1,4 +1,4 @@
-"""Roles on a cluster that stays whole: functions, life cycle, configuration, upgrades, migrations, bad input."""
+"""Roles on a cluster without faults: functions, life cycle, configuration, upgrades, migrations, bad input."""
 
 import os
 import re
@@ -35,7 +35,7 @@ def tables(db, prefix):
     return [name for (name,) in db.sql("SELECT name FROM _pico_table WHERE starts_with(name, ?) ORDER BY 1", prefix)]
 
 
-def test_functions_answer_everywhere_as_soon_as_deploy_has_returned(cluster, db):
+def test_functions_are_callable_on_every_instance_when_deploy_returns(cluster, db):
     status = deploy(db, "shop", WHO + "function role.functions.echo(a, b, c) return {a, b == nil, c} end")
     assert (status["state"], status["functions"]) == ("healthy", ["shop.echo", "shop.who"])
     for instance in cluster:
@@ -52,7 +52,7 @@ def test_functions_answer_everywhere_as_soon_as_deploy_has_returned(cluster, db)
     cluster.wait_one_schema()
 
 
-def test_calls_take_a_right_that_outlasts_upgrades_and_ends_with_the_role(db):
+def test_the_execute_privilege_survives_upgrades_and_is_dropped_with_the_role(db):
     code = "function role.functions.count() return picodata.sql('SELECT count(*) FROM t').rows[1][1] end"
     deploy(db, "paid", code)
     app = user(db, "app")
@@ -159,7 +159,7 @@ BAD = {
 
 
 @pytest.mark.parametrize("case", BAD)
-def test_a_bad_deploy_says_why_and_leaves_the_old_version(db, case):
+def test_an_invalid_deploy_reports_the_reason_and_keeps_the_old_version(db, case):
     deploy(db, "bad", WHO)
     deploy(db, "user", needs=["bad"])
     given, code, words = BAD[case]
@@ -168,23 +168,23 @@ def test_a_bad_deploy_says_why_and_leaves_the_old_version(db, case):
     assert "user" in refusal("IN_USE", db.call, "role.drop", "bad")
 
 
-def test_the_largest_role_arrives_whole(cluster, db):
+def test_a_role_of_the_maximum_size_is_deployed_intact(cluster, db):
     data = os.urandom(8 << 20).hex()[:-2000]
     deploy(db, "large", "function role.functions.tail() return role_file('a'):sub(-20) end", more={"a": data})
     assert {instance.call("role.call", "large.tail") for instance in cluster} == {data[-20:]}
     db.call("role.drop", "large")
 
 
-def test_a_version_that_sickens_while_it_settles_never_serves(db):
+def test_a_version_that_fails_during_the_settle_time_never_serves(db):
     deploy(db, "sick", WHO)
-    sickens = WHO + "function role.start() fiber.create(function() fiber.sleep(0.2) error('later') end) end"
-    refusal("ROLE_FAILED", deploy, db, "sick", sickens, "2", {"settle": 20})
+    fails_later = WHO + "function role.start() fiber.create(function() fiber.sleep(0.2) error('later') end) end"
+    refusal("ROLE_FAILED", deploy, db, "sick", fails_later, "2", {"settle": 20})
     failure = db.call("role.status", "sick")["failure"]
     assert (failure["version"], failure["instance"], failure["step"]) == ("2", "i1", "a fiber")
     assert "later" in failure["error"] and versions(db, "sick") == {"1"}
 
 
-def test_a_second_deploy_is_refused_and_rollback_ends_the_first(db):
+def test_a_concurrent_deploy_is_refused_and_rollback_aborts_the_running_one(db):
     deploy(db, "twice", WHO)
     with ThreadPoolExecutor() as pool:
         first = pool.submit(deploy, Client(db), "twice", WHO + LIFE, "2", {"settle": 60})
@@ -196,7 +196,7 @@ def test_a_second_deploy_is_refused_and_rollback_ends_the_first(db):
     assert notes(db, "twice") == ["start 2", "stop 2"]
 
 
-def test_running_calls_end_on_their_version_or_are_interrupted(db):
+def test_running_calls_finish_on_their_version_or_are_interrupted(db):
     code = """function role.functions.slow(flag)
         note('called') while not rawget(outside, flag) do pcall(fiber.sleep, 0.01) end return VERSION
     end"""
@@ -238,7 +238,7 @@ def test_upgrades_under_load_fail_no_call(cluster, db):
         "table.sort({1, 2, 3}, function() while true do end end)",
     ],
 )
-def test_lua_that_never_yields_is_interrupted_and_costs_no_master(db, loop):
+def test_lua_that_never_yields_is_interrupted_without_a_failover(db, loop):
     deploy(db, "spin", f"function role.functions.f() {loop} end", options={"draft": True})
     before = [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]]
     with ThreadPoolExecutor() as pool:
@@ -247,7 +247,7 @@ def test_lua_that_never_yields_is_interrupted_and_costs_no_master(db, loop):
     assert [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]] == before
 
 
-def test_fibers_end_with_their_role_though_they_swallow_errors(db):
+def test_fibers_stop_with_their_role_even_if_they_catch_errors(db):
     code = """local function forever(wait, ...)
         fiber.name('stubborn') while true do pcall(wait, ...) end
     end
@@ -282,7 +282,7 @@ def test_a_role_that_fails_is_restarted_and_shown_as_unhealthy(db):
     wait_until(lambda: db.call("role.status", "frail")["state"] == "healthy", "its recovery")
 
 
-def test_a_role_that_leaks_is_loaded_anew_before_memory_runs_out(workshop):
+def test_a_role_that_leaks_is_reloaded_before_memory_runs_out(workshop):
     db = workshop.cluster(1).start()[0]
     db.call("set_setting", "lua_memory_max_mb", 64)
     deploy(
@@ -290,8 +290,8 @@ def test_a_role_that_leaks_is_loaded_anew_before_memory_runs_out(workshop):
         "leak",
         "local kept = {} function role.functions.f(n) table.insert(kept, ('x'):rep(4e6) .. n) return #kept end",
     )
-    held = [db.call("role.call", "leak.f", [n]) for n in range(100)]
-    assert max(held) < 20 and "role leak: loaded anew" in db.log()
+    counts = [db.call("role.call", "leak.f", [n]) for n in range(100)]
+    assert max(counts) < 20 and "role leak: loaded anew" in db.log()
 
 
 def test_migrations_run_once_and_down_only_on_request(db):
@@ -332,14 +332,14 @@ def test_a_migration_that_fails_undoes_this_deploy_and_nothing_older(db):
         db.connection.call("u.who")
 
 
-def test_a_migration_changes_more_rows_than_one_write_takes(db):
+def test_a_migration_can_change_more_rows_than_fit_in_one_write(db):
     text = "CREATE TABLE many (id INT PRIMARY KEY); INSERT INTO many SELECT * FROM generate_series(1, 60000)"
     deploy(db, "many", more={"migrations/1.sql": text})
     assert db.call("crud.len", "many") == 60000
 
 
 @pytest.mark.parametrize("up", ["SELECT 1; {fail}; {change}", "{change}; {fail}"])
-def test_half_a_file_is_undone_only_as_far_as_it_ran(db, up):
+def test_a_partly_run_file_is_undone_only_as_far_as_it_ran(db, up):
     db.sql(
         "DROP TABLE IF EXISTS prices; CREATE TABLE prices (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON prices (v)"
     )
@@ -365,11 +365,11 @@ def test_half_a_file_is_undone_only_as_far_as_it_ran(db, up):
         ("1.sql", "INSERT INTO t VALUES (-1, 1), (-1, 1)", "ROLE_FAILED", "may stay so"),
     ],
 )
-def test_a_migration_that_could_do_harm_says_so(db, file, text, code, words):
+def test_a_risky_migration_fails_with_an_explanation(db, file, text, code, words):
     assert words in refusal(code, deploy, db, "risky", more={f"migrations/{file}": text})
 
 
-def test_a_file_that_went_down_half_way_does_not_count_as_migrated(db):
+def test_a_partly_undone_file_is_not_treated_as_applied(db):
     more = {"migrations/1.sql": "CREATE TABLE torn (id INT PRIMARY KEY);\n-- down\nDROP TABLE torn; DELETE FROM torn"}
     deploy(db, "torn")
     deploy(db, "torn", version="2", more=more)
@@ -377,14 +377,14 @@ def test_a_file_that_went_down_half_way_does_not_count_as_migrated(db):
     assert "only in part" in refusal("ALREADY_EXISTS", deploy, db, "torn", version="2", more=more)
 
 
-def test_global_functions_keep_working_beside_a_role_of_their_name(cluster, db):
+def test_global_lua_functions_keep_working_when_a_role_has_the_same_name(cluster, db):
     for instance in cluster:
         instance.eval("rawset(_G, 'legacy', {one = function() return 1 end})")
     deploy(db, "legacy", WHO)
     assert db.call("call", "t", 1, "read", "legacy.one") == 1
 
 
-def test_a_rollback_fires_no_period_again(db):
+def test_a_rollback_does_not_repeat_schedule_periods(db):
     code, schedule = "function role.tasks.a() end", {"task": "back.a", "every": 0.05, "missed": "all", "overlap": True}
     text = "SELECT count(*), count(DISTINCT idempotency_key) FROM _pico_task WHERE task = 'back.a'"
     deploy(db, "back", code, schedules={"s": schedule})
@@ -398,7 +398,7 @@ def test_a_rollback_fires_no_period_again(db):
     assert tasks == periods
 
 
-def test_fibers_that_wake_together_and_spin_share_one_limit(db):
+def test_busy_fibers_that_wake_together_share_one_time_limit(db):
     code = """function role.functions.spin()
         local go = fiber.cond()
         for _ = 1, 30 do fiber.create(function() go:wait() note(1) while true do end end) end
@@ -409,7 +409,7 @@ def test_fibers_that_wake_together_and_spin_share_one_limit(db):
     assert len(wait_until(lambda: notes(db, "crowd"), "the first one")) <= 3
 
 
-def test_the_handler_of_a_server_is_interrupted_too(db):
+def test_a_busy_tcp_server_handler_is_interrupted(db):
     code = """function role.functions.serve()
         local socket = require('socket')
         local server = socket.tcp_server('127.0.0.1', 0, function(peer) peer:write('hi') while true do end end)
@@ -419,12 +419,12 @@ def test_the_handler_of_a_server_is_interrupted_too(db):
     assert db.call("role.call", "server.serve") == "hi"
 
 
-def test_a_module_that_is_missing_is_named_with_its_line(db):
+def test_a_missing_module_is_reported_with_the_line_of_its_require(db):
     assert "init.lua:5: the role has no lib/x.lua" in refusal("ROLE_FAILED", deploy, db, "lacking", "require('lib.x')")
 
 
-def test_the_lua_that_follows_the_catalog_is_not_compiled(workshop):
-    # The JIT makes wrong code of some loops, by chance and only once they are hot: then no deploy ends any more.
+def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(workshop):
+    # The JIT sometimes miscompiles certain loops once they are hot, after which no deploy would ever finish.
     db = workshop.cluster(1).start()[0]
     db.eval("""rawset(_G, 'compiled', {})
         jit.opt.start('hotloop=1')
@@ -438,7 +438,7 @@ def test_the_lua_that_follows_the_catalog_is_not_compiled(workshop):
     assert not {"picodata.logins", "picodata.setup"} & set(compiled)
 
 
-def test_chains_of_the_library_fun_stay_right_when_they_are_hot(workshop):
+def test_fun_chain_stays_correct_when_it_is_hot(workshop):
     db = workshop.cluster(1).start()[0]
     code = """function role.functions.count()
         local count = 0
@@ -452,7 +452,7 @@ def test_chains_of_the_library_fun_stay_right_when_they_are_hot(workshop):
     assert db.call("role.call", "chained.count") == 28000
 
 
-def test_a_deploy_that_can_not_end_names_the_instance_and_its_reason(workshop):
+def test_a_stuck_deploy_names_the_instance_and_the_reason(workshop):
     db, other = workshop.cluster(2).start()
     deploy(db, "first", WHO)
     other.eval("package.loaded['picodata.logins'].has_users = function() error('out of order') end")

@@ -1,4 +1,5 @@
-"""What is too large for the cluster's log, and memory that is full: refused with the reason, and all else goes on."""
+"""Writes that exceed a Raft entry or the available memory are refused with the reason, and everything else keeps
+working."""
 
 import pytest
 import tarantool
@@ -16,7 +17,7 @@ def refused(instance, code, function, *args):
     return raised.value.args[1]
 
 
-def test_what_no_entry_of_the_log_takes_is_refused_and_stops_nobody(workshop):
+def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
     asked = cluster[1]
     asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
@@ -34,48 +35,48 @@ def test_what_no_entry_of_the_log_takes_is_refused_and_stops_nobody(workshop):
     assert all(i.status()["leader"] == leader for i in cluster)
     for instance in cluster:
         wait_until(lambda i=instance: i.sql("SELECT * FROM g") == [[1, "a"]], "the row everywhere")
-    # As much as an entry takes.
+    # A write just under the limit succeeds.
     asked.sql("INSERT INTO g VALUES (2, ?)", "x" * 1_000_000)
     assert asked.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 1], [2, 1_000_000]]
 
 
 def fill(instance):
-    """Returns how many rows were taken until not one of many more was."""
+    """Inserts rows until 50 inserts have failed, and returns how many succeeded."""
     begins = instance.sql("SELECT coalesce(max(id), 0) + 1 FROM t")[0][0]
-    taken, refusals = 0, 0
+    inserted, refusals = 0, 0
     while refusals < 50:
         try:
-            instance.call("crud.insert", "t", [begins + taken + refusals, KIB])
-            taken += 1
+            instance.call("crud.insert", "t", [begins + inserted + refusals, KIB])
+            inserted += 1
         except tarantool.error.DatabaseError as error:
             assert error.args[0] == STORAGE, error
             assert "memtx_memory" in error.args[1], error
             refusals += 1
-    return taken
+    return inserted
 
 
-def test_an_instance_whose_memory_is_full_refuses_rows_and_goes_on(workshop):
+def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(workshop):
     cluster = workshop.cluster(4, replication_factor=2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
     asked = cluster[1]
     asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
     cluster.wait_in_sync()
-    taken = fill(asked)
-    assert taken > 10_000
+    inserted = fill(asked)
+    assert inserted > 10_000
     wait_until(lambda: any(i["memory_full"] for i in asked.status()["instances"]), "status to say that one is full")
     wait_until(lambda: any("refuses writes" in item["why"] for item in asked.status()["work"]), "work to say so")
     leader = asked.status()["leader"]
-    # A large row of a global table is on every instance, however full.
+    # Every instance must store a global row, so a large one is refused while any of them is full.
     for _ in range(3):
         refused(asked, STORAGE, "sql", "INSERT INTO g VALUES (1, ?)", ["x" * 100_000])
     asked.sql("INSERT INTO g VALUES (2, 'a')")
     asked.call("set_setting", "sql_rows_max", 999_999)
-    assert asked.sql("SELECT count(*) FROM t") == [[taken]]
+    assert asked.sql("SELECT count(*) FROM t") == [[inserted]]
     assert all(i.status()["leader"] == leader for i in cluster)
     assert asked.sql("DELETE FROM t WHERE id < 3000") > 0
     assert asked.sql("INSERT INTO t VALUES (-1, 'a')") == 1
     asked.sql("TRUNCATE t")
     asked.sql("INSERT INTO g VALUES (1, ?)", "x" * 10_000)
-    # Tarantool frees what was truncated gradually.
+    # Tarantool frees truncated rows gradually.
     wait_until(lambda: fill(asked) > 10_000, "room for rows")
     assert asked.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 10_000], [2, 1]]

@@ -86,18 +86,18 @@ def test_modules_load_as_in_plain_tarantool(db, case):
     assert evaluate(db, body, more) == expected
 
 
-def test_a_loop_of_modules_is_named(db):
+def test_a_circular_require_is_reported(db):
     more = {"a.lua": "return require('b')", "b.lua": "local a = require('a') return a"}
     assert "loop in require: module 'a'" in refusal("PROCEDURE", evaluate, db, "require('a')", more)
 
 
-def test_a_string_method_stays_in_its_role(db):
+def test_a_string_method_added_by_a_role_is_private_to_it(db):
     assert evaluate(db, "function string.mine() return 1 end return ('a'):mine()") == 1
     assert evaluate(db, "return ('a').mine == nil") is True
     assert db.eval("return ('a').mine == nil, string.mine == nil") == [True, True]
 
 
-def test_a_path_on_the_machine_and_a_rock_in_c_load(db, tmp_path):
+def test_modules_load_from_an_absolute_path_and_from_a_c_rock(db, tmp_path):
     (tmp_path / "on_disk.lua").write_text("leaked = 1 return 'disk'")
     source = """void lua_pushnumber(void *, double);
         int luaopen_fast_sum(void *l) { lua_pushnumber(l, 42); return 1; }"""
@@ -106,7 +106,7 @@ def test_a_path_on_the_machine_and_a_rock_in_c_load(db, tmp_path):
     assert evaluate(db, body, {".rocks/lib/tarantool/fast/sum.so": (tmp_path / "c.so").read_bytes()}) == ["disk", 42]
 
 
-def test_a_large_file_is_compiled_beside_other_work(db):
+def test_compiling_a_large_file_does_not_block_other_fibers(db):
     data = "return {" + "".join(f'{{{n},"name {n:040}"}},\n' for n in range(60_000)) + "}"
     db.eval("""rawset(_G, 'turns', 0)
         rawset(_G, 'counter', require('fiber').create(function()
@@ -168,7 +168,7 @@ def test_two_roles_may_spell_one_typedef_differently(db):
     assert "role spelled" in refusal("PROCEDURE", evaluate, db, "require('ffi').cdef('typedef char shared_t;')")
 
 
-def test_join_tells_what_became_of_a_fiber(db):
+def test_fiber_join_returns_results_cancellation_and_errors(db):
     body = """local function joined(body, is_cancelled)
         local one = fiber.new(body)
         one:set_joinable(true)
@@ -193,7 +193,7 @@ def test_join_tells_what_became_of_a_fiber(db):
     ],
 )
 def test_a_recursion_through_c_is_an_error(db, recursion):
-    # On a busy machine the watchdog could end thousands of coroutines first, with its own error.
+    # On a busy machine the watchdog could interrupt the thousands of coroutines first, with a different error.
     db.call("set_setting", "lua_busy_max_ms", 2000)
     try:
         with pytest.raises(tarantool.error.DatabaseError, match="stack overflow"):
@@ -202,7 +202,7 @@ def test_a_recursion_through_c_is_an_error(db, recursion):
         db.call("set_setting", "lua_busy_max_ms", None)
 
 
-def test_sorts_that_failed_do_not_count_as_nested(db):
+def test_failed_sorts_do_not_count_toward_the_nesting_limit(db):
     body = """for _ = 1, 200 do assert(select(2, pcall(table.sort, {1, 2}, function() error('no', 0) end)) == 'no') end
     local list = {1, 3, 2} table.sort(list, function(a, b) return a > b end) return list"""
     assert evaluate(db, body) == [3, 2, 1]
@@ -255,7 +255,7 @@ def test_log_lines_name_the_role_and_the_task(cluster, db):
     assert f"role chatty, task chatty.a {a}: handled" in log and f"role chatty, task chatty.b {b}: computed" in log
 
 
-def test_a_function_knows_its_caller_who_owns_its_tasks(cluster, db):
+def test_a_role_function_knows_its_caller_and_submits_tasks_as_that_user(cluster, db):
     code = """role.tasks.a = {}
     function role.functions.who() return role_caller() end
     function role.functions.through() return picodata.role.call('asked.who') end
@@ -280,7 +280,7 @@ def test_a_function_knows_its_caller_who_owns_its_tasks(cluster, db):
     db.call("role.drop", "asked", {"force": True})
 
 
-def test_a_program_raises_its_own_error_code(cluster, db):
+def test_roles_and_procedures_can_raise_their_own_error_codes(cluster, db):
     raises = "box.error({code = code, reason = 'no such order'})"
     deploy(db, "coded", f"function role.functions.f(code) {raises} end")
     db.sql(f"CREATE PROCEDURE coded(code INT) LANGUAGE lua ON TABLE t (code) AS $$ {raises} $$")
@@ -291,11 +291,11 @@ def test_a_program_raises_its_own_error_code(cluster, db):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             call(404)
         assert raised.value.args[:2] == (404, "no such order")
-        # Smaller numbers are Tarantool's.
+        # Small codes are reserved for Tarantool.
         refusal("PROCEDURE", call, 3)
 
 
-def test_bytes_stay_bytes(cluster, db):
+def test_binary_values_stay_binary_through_functions_and_tasks(cluster, db):
     code = """role.tasks.outside = {queue = 'bytes'}
     function role.functions.echo(value) return value end
     function role.functions.row(id) return picodata.crud.get('t', id).rows[1] end
@@ -317,7 +317,7 @@ def test_bytes_stay_bytes(cluster, db):
 
 
 def raw_call(instance, function, args):
-    """The error code of a call whose arguments are given as MessagePack, which Python could not pack."""
+    """Returns the error code of a call with raw MessagePack arguments, which Python could not pack."""
     connection = instance.connect()
     request = msgpack.packb({0: 10, 1: 1}) + b"\x82\x22" + msgpack.packb(function) + b"\x21" + args
     connection._socket.sendall(b"\xce" + len(request).to_bytes(4, "big") + request)
@@ -370,7 +370,7 @@ def test_a_handler_fails_by_returning_false_and_a_reason(db):
 
 
 @pytest.mark.parametrize("hook", ["init", "apply_config", "apply"])
-def test_a_role_of_cartridge_or_tarantool_3_is_refused(db, hook):
+def test_a_role_written_for_cartridge_or_tarantool_3_is_refused(db, hook):
     code = f"function role.{hook}() note('{hook}') end "
     assert f'"{hook}" is never called' in refusal("CONFIG", deploy, db, "foreign", code, hook)
     deploy(db, "foreign", code + f"function role.functions.f() role.{hook}() end", hook + "1")

@@ -1,4 +1,4 @@
-"""Random changes of schema, rights and rows from several clients while instances are killed, stopped and cut off.
+"""Random changes of schema, privileges and rows from several clients while instances crash, stop or are partitioned.
 
 `SCHEMA_ROUNDS=200` makes a longer run; `SCHEMA_SEED` chooses other changes and faults.
 """
@@ -23,7 +23,8 @@ KINDS = ["", "USING vinyl", "DISTRIBUTED GLOBALLY"]
 
 @dataclasses.dataclass(frozen=True)
 class Objects:
-    """What a client has: a table, its twin that one text makes with a view and a procedure, and a user."""
+    """The state of a client's objects: a table, a user, and a twin (a table, view and procedure created in one
+    batch)."""
 
     type: str = "integer"
     has_twin: bool = False
@@ -33,7 +34,7 @@ class Objects:
 
 
 class Client:
-    """Changes objects of its own until an answer leaves it in doubt; then they are one of two things."""
+    """Changes its own objects until a result is UNKNOWN; two states are then possible."""
 
     def __init__(self, cluster, number):
         self.cluster, self.name, self.random = cluster, f"c{number}", random.Random(f"{SEED}/{number}")
@@ -43,7 +44,7 @@ class Client:
         cluster[0].sql(self.table)
 
     def choose(self, now):
-        """A text, and what it changes."""
+        """Returns a random statement and the changes that it makes to `Objects`."""
         name, other_type = self.name, "text" if now.type == "integer" else "integer"
         twin = f"""CREATE TABLE {name}_t (id INT PRIMARY KEY); CREATE VIEW {name}_v AS SELECT * FROM {name}_t;
             CREATE PROCEDURE {name}_p() LANGUAGE sql AS 'SELECT 1'"""
@@ -110,7 +111,7 @@ class Client:
 
 
 def cause_fault(cluster, net, chance):
-    """Takes an instance away until the others have noticed, and gives it back."""
+    """Takes a random instance down until the others mark it offline, then brings it back."""
     host = chance.randrange(len(cluster))
     victim, witness = cluster[host], cluster[host - 1]
     others = set(range(len(cluster))) - {host}
@@ -128,7 +129,7 @@ def cause_fault(cluster, net, chance):
 
 
 @pytest.mark.skipif(network.why_not() is not None, reason=str(network.why_not()))
-def test_each_change_is_everywhere_or_nowhere(workshop):
+def test_each_change_is_applied_on_all_instances_or_on_none(workshop):
     with contextlib.closing(network.Network(4)) as net:
         cluster, chance = workshop.pairs(network=net), random.Random(SEED)
         clients = [Client(cluster, number) for number in range(len(KINDS))]
@@ -142,7 +143,7 @@ def test_each_change_is_everywhere_or_nowhere(workshop):
             for client in clients:
                 client.worker.finish()
             cluster.wait_whole(60).wait_in_sync(60)
-            # It waits for the end of a change that nobody waits for any more.
+            # This statement waits for any earlier change whose client has given up.
             wait_until(lambda: cluster[0].sql("TRUNCATE t") == 0, "one more change")
             for client in clients:
                 client.check()

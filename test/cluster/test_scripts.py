@@ -1,4 +1,4 @@
-"""How the command takes SQL scripts and migrations apart, without a server."""
+"""Splitting of SQL scripts and migrations in the CLI, tested without a server."""
 
 import json
 import subprocess
@@ -20,7 +20,7 @@ os.exit(0)
 
 
 def statements(*pieces):
-    """The statements of a script that comes in these pieces."""
+    """Returns the statements of a script that arrives in these chunks."""
     done = subprocess.run(
         ["tarantool", "-e", CODE],
         input=json.dumps(pieces),
@@ -33,12 +33,12 @@ def statements(*pieces):
     return [item["text"] for item in json.loads(done.stdout)]
 
 
-def test_a_long_line_takes_no_longer_than_many_short_ones():
+def test_a_very_long_line_is_split_in_linear_time():
     text = f"SELECT '{'x' * 1_000_000}'\n  AS long"
     assert statements(text + ";\nSELECT 2;\n") == [text, "SELECT 2"]
 
 
-def test_only_the_beginning_of_a_file_has_a_mark():
+def test_a_byte_order_mark_is_stripped_only_at_the_start_of_a_file():
     text = "SELECT 'a\n\ufeffb'"
     assert statements("\ufeffSELECT 1;\n", "SELECT 'a\n", "\ufeffb';\n") == ["SELECT 1", text]
 
@@ -87,7 +87,7 @@ def test_the_markers_of_other_tools_split_a_migration(marker):
         "\n-- down\nSELECT 1;\n-- up\n",
     ],
 )
-def test_a_comment_that_may_be_a_marker_has_the_migration_refused(between):
+def test_a_comment_that_looks_like_a_marker_makes_the_migration_invalid(between):
     assert "hint" in migration(f"UPDATE a SET n = 1;{between}UPDATE a SET n = 0;")["refusal"]
 
 
@@ -106,11 +106,11 @@ def test_a_comment_that_may_be_a_marker_has_the_migration_refused(between):
         "SELECT 1; SELECT $$\n-- down\n$$;",
     ],
 )
-def test_prose_and_strings_are_no_markers(text):
+def test_ordinary_comments_and_strings_are_not_markers(text):
     file = migration(text)
     assert len(file["up"]) == 2 and "down" not in file and "refusal" not in file
 
 
-def test_comments_and_layout_are_no_part_of_a_migration_but_strings_are():
+def test_normalization_drops_comments_and_layout_but_keeps_strings():
     text = "SELECT a, -- first\r\n\t b /* c */ FROM t WHERE s = ' -- x\r\n  y' ;\r\nSELECT 1-1"
     assert migration(text)["normalized"] == "SELECT a, b FROM t WHERE s = ' -- x\n  y';SELECT 1-1"

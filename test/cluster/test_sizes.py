@@ -1,5 +1,5 @@
-"""Nothing that users write has a size that the messages between instances do not take: it arrives, or is refused before
-anything is written, and no other client notices."""
+"""Large requests and results: each is either delivered between instances or refused before anything is written, and
+other clients are not affected."""
 
 import time
 
@@ -9,27 +9,27 @@ from harness import wait_until
 from workers import Worker
 
 LIMIT_EXCEEDED, PROCEDURE, CHECK_VIOLATION = 20200, 20402, 20112
-# Nearly as much as a row can have.
+# Close to the maximum row size.
 LARGE = "x" * 940_000
 MEMORY_BYTES = 640 << 20
 
 
 @pytest.fixture(scope="module")
 def pair(shared_workshop):
-    """Two masters, and the keys of a table t that are the second one's."""
+    """Returns two masters, and the keys of table t that the second one owns."""
     cluster = shared_workshop.cluster(2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
-    # Lua takes an argument of 150 MB apart in one go, which is long on a busy machine.
+    # Lua decodes a 150 MB argument without yielding, which takes long on a busy machine.
     cluster[0].call("set_setting", "offline_after_ms", 10_000)
-    # The keys have to stay where they are, however full that makes one master.
+    # Buckets must not move, however full one master gets.
     cluster[0].call("balance", "off")
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, x TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, ""] for i in range(400)], {"noreturn": True})
-    there = cluster[1].eval("local r = {} for _, t in box.space.t:pairs() do r[#r + 1] = t[2] end return r")[0]
-    return *cluster, sorted(there)
+    remote_keys = cluster[1].eval("local r = {} for _, t in box.space.t:pairs() do r[#r + 1] = t[2] end return r")[0]
+    return *cluster, sorted(remote_keys)
 
 
 class Bystander:
-    """Another client that writes small rows to the same master meanwhile, and must not notice."""
+    """A concurrent client that writes small rows to the same master and must see no error."""
 
     def __init__(self, asked, key):
         self.slowest_s = 0
@@ -51,21 +51,23 @@ class Bystander:
         self.worker.finish()
 
 
-def test_rows_of_more_than_a_message_reach_another_master(pair):
-    asked, other, there = pair
-    with Bystander(asked, there[-1]):
-        asked.call("crud.replace_many", "t", [[key, LARGE] for key in there[:150]], {"noreturn": True, "timeout": 60})
+def test_a_batch_larger_than_a_message_reaches_another_master(pair):
+    asked, other, remote_keys = pair
+    with Bystander(asked, remote_keys[-1]):
+        asked.call(
+            "crud.replace_many", "t", [[key, LARGE] for key in remote_keys[:150]], {"noreturn": True, "timeout": 60}
+        )
     expected = [[150, 150 * len(LARGE)]]
     assert other.sql("SELECT count(*), sum(length(x)) FROM t WHERE length(x) > 10") == expected
-    # One transaction there: the row that is refused takes the others along.
+    # The batch is one transaction on that master, so the refused row rolls back the others.
     with pytest.raises(tarantool.error.DatabaseError) as raised:
-        rows = [[key, LARGE] for key in [*range(1_000_000, 1_000_300), there[0]]]
+        rows = [[key, LARGE] for key in [*range(1_000_000, 1_000_300), remote_keys[0]]]
         asked.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60, "rollback_on_error": True})
     assert "of 301 rows were not written" in raised.value.args[1]
     left = other.eval("local n = 0 for _, t in box.space.t:pairs() do if t[2] >= 1e6 then n = n + 1 end end return n")
     assert left == [0]
     asked.sql("DELETE FROM t WHERE id >= 1000000")
-    # More than its master takes in one transaction: not a row is written, here neither.
+    # The batch exceeds the master's transaction limit, so no row is written on either master.
     rows = [[key, LARGE] for key in range(2_000_000, 2_000_600)]
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         asked.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60})
@@ -74,21 +76,21 @@ def test_rows_of_more_than_a_message_reach_another_master(pair):
     assert asked.sql("UPDATE t SET x = ''") == 400
 
 
-def test_a_statement_changes_more_than_a_message_takes(pair):
-    asked, other, there = pair
-    with Bystander(asked, there[-1]):
+def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
+    asked, other, remote_keys = pair
+    with Bystander(asked, remote_keys[-1]):
         assert asked.sql("UPDATE t SET x = repeat('x', 940000) WHERE id < 350") == 350
     assert other.sql("SELECT count(*) FROM t WHERE length(x) = 940000") == [[350]]
     assert asked.sql("UPDATE t SET x = ''") == 400
 
 
-def test_answers_of_many_large_rows_do_not_break_the_connection(pair):
-    asked, _, there = pair
-    keys = there[:150]
+def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
+    asked, _, remote_keys = pair
+    keys = remote_keys[:150]
     for start in range(0, len(keys), 50):
         rows = [[key, LARGE] for key in keys[start : start + 50]]
         asked.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
-    # All of them ask in one turn of the loop, twice: more than a frame takes.
+    # Request every key twice in one event loop turn, so that the responses exceed one frame.
     code = """
         local fiber, keys, left, bytes, failure = require('fiber'), ..., 0, 0, nil
         for round = 1, 2 do
@@ -104,34 +106,34 @@ def test_answers_of_many_large_rows_do_not_break_the_connection(pair):
         while left > 0 do fiber.sleep(0.01) end
         return bytes, failure
     """
-    with Bystander(asked, there[-1]):
+    with Bystander(asked, remote_keys[-1]):
         assert asked.eval(code, keys) == [2 * len(keys) * len(LARGE), None]
     asked.sql("UPDATE t SET x = ''")
 
 
-def test_what_a_function_is_given_and_returns(pair):
-    asked, other, there = pair
+def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refused(pair):
+    asked, other, remote_keys = pair
     for instance in (asked, other):
         instance.eval("function measure(text) return #text end function make(n) return ('x'):rep(n) end")
-    arguments = [there[0], "read", "measure", ["x" * 150_000_000], {"timeout": 30}]
-    with Bystander(asked, there[-1]):
+    arguments = [remote_keys[0], "read", "measure", ["x" * 150_000_000], {"timeout": 30}]
+    with Bystander(asked, remote_keys[-1]):
         assert asked.call("call", "t", *arguments) == 150_000_000
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            asked.call("call", "t", there[0], "read", "make", [270_000_000], {"timeout": 30})
+            asked.call("call", "t", remote_keys[0], "read", "make", [270_000_000], {"timeout": 30})
         assert raised.value.args[0] == LIMIT_EXCEEDED and "258 MiB" in raised.value.args[1], raised.value
 
 
 @pytest.mark.parametrize("shift", [0, 1])
-def test_a_long_error_text_arrives_and_harms_nobody(pair, shift):
-    asked, other, there = pair
+def test_a_long_error_message_is_delivered_without_affecting_others(pair, shift):
+    asked, other, remote_keys = pair
     for instance in (asked, other):
         instance.eval("function boom(n) error(('x'):rep(n) .. ('ошибка '):rep(60)) end")
-    with Bystander(asked, there[-1]), pytest.raises(tarantool.error.DatabaseError) as raised:
-        asked.call("call", "t", there[0], "read", "boom", [shift], {"timeout": 5})
+    with Bystander(asked, remote_keys[-1]), pytest.raises(tarantool.error.DatabaseError) as raised:
+        asked.call("call", "t", remote_keys[0], "read", "boom", [shift], {"timeout": 5})
     assert raised.value.args[0] == PROCEDURE and "ошибка ошибка" in raised.value.args[1]
 
 
-def test_a_long_condition_is_named_wherever_the_row_is_refused(pair):
+def test_a_long_check_condition_appears_in_the_error_on_every_instance(pair):
     asked, other, _ = pair
     states = ", ".join(f"'состояние заказа номер {n}'" for n in range(30))
     asked.sql(f"CREATE TABLE o (id INT PRIMARY KEY, s TEXT, CHECK (s IN ({states}))) DISTRIBUTED GLOBALLY")
@@ -154,7 +156,8 @@ def operations(key, count):
     return ["crud.update", "t", key, [["=", "x", "small"]] * count]
 
 
-# What is limited: the call, by the keys of the other master and a size; the largest size that is taken.
+# For each limit: a function that builds the call from the other master's keys and a size, and the largest accepted
+# size.
 LIMITS = {
     "a row": (lambda keys, n: ["crud.replace", "t", [keys[0], "x" * n], {"noreturn": True}], 1_048_000),
     "a parameter": (lambda keys, n: ["sql", f"UPDATE t SET x = ? WHERE id = {keys[0]}", ["x" * n]], 1_048_000),
@@ -168,16 +171,16 @@ LIMITS = {
 
 
 @pytest.mark.parametrize("what", LIMITS)
-def test_what_passes_a_limit_is_refused_at_once_and_changes_nothing(pair, what):
-    asked, _, there = pair
+def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
+    asked, _, remote_keys = pair
     call, largest = LIMITS[what]
     asked.sql("CREATE TABLE IF NOT EXISTS g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
-    asked.call("crud.replace", "t", [there[1], LARGE], {"noreturn": True})
-    with Bystander(asked, there[-1]):
-        asked.call(*call(there, largest))
+    asked.call("crud.replace", "t", [remote_keys[1], LARGE], {"noreturn": True})
+    with Bystander(asked, remote_keys[-1]):
+        asked.call(*call(remote_keys, largest))
         before = asked.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'")
         for size in (largest + max(1, largest // 100), 10 * largest):
-            arguments, began = call(there, size), time.monotonic()
+            arguments, began = call(remote_keys, size), time.monotonic()
             with pytest.raises(tarantool.error.DatabaseError) as raised:
                 asked.call(*arguments)
             print(f"{what}: {time.monotonic() - began:.2f} s, {raised.value.args}"[:300])
@@ -188,7 +191,7 @@ def test_what_passes_a_limit_is_refused_at_once_and_changes_nothing(pair, what):
 
 
 def large_tenants(workshop, size_bytes, env=None):
-    """Two masters with a bucket each. The second one, whose environment this is, has a tenant of this size."""
+    """Starts two masters with one bucket each. The second runs with `env` and holds a tenant of `size_bytes`."""
     cluster = workshop.cluster(0, memtx_memory=MEMORY_BYTES, bucket_count=2)
     cluster.peers = []
     first = cluster.add()
@@ -203,27 +206,27 @@ def large_tenants(workshop, size_bytes, env=None):
     first.sql("CREATE TABLE w (tenant INT, id INT, PRIMARY KEY (tenant, id)) DISTRIBUTED BY (tenant)")
     for tenant in range(1, 9):
         first.call("crud.replace", "t", [tenant, 0, "", 0], {"noreturn": True})
-    there = second.eval("return box.space.t:select()[1][2]")[0]
+    tenant_id = second.eval("return box.space.t:select()[1][2]")[0]
     row = "x" * 900_000
     count = size_bytes // len(row)
     for start in range(0, count, 50):
-        rows = [[there, n + 1, row, n + 1] for n in range(start, min(start + 50, count))]
+        rows = [[tenant_id, n + 1, row, n + 1] for n in range(start, min(start + 50, count))]
         first.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
-    first.call("crud.replace_many", "w", [[there, n] for n in range(5000)], {"noreturn": True})
-    return cluster, first, second, there, count
+    first.call("crud.replace_many", "w", [[tenant_id, n] for n in range(5000)], {"noreturn": True})
+    return cluster, first, second, tenant_id, count
 
 
 def owns_all(instance, name):
     return lambda: not instance.status()["moves"] and instance.replicaset(name)["buckets"] == 2
 
 
-def test_a_bucket_of_more_than_a_frame_moves_while_it_is_written_to(workshop):
+def test_a_bucket_larger_than_a_frame_moves_under_writes(workshop):
     cluster, first, second, tenant, count = large_tenants(workshop, 280_000_000)
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
     connection, written = first.connect(timeout_s=60), [0]
 
     def write(round_number):
-        # Rows trade their unique values, so that two parts of the bucket may have the same.
+        # Rows swap their unique values, so that two chunks of the bucket may temporarily hold the same value.
         a, b = 1 + round_number % 100, count - round_number % 100
         text = (
             f"BEGIN; UPDATE t SET u = -1 WHERE tenant = {tenant} AND id = {a};"
@@ -248,11 +251,11 @@ def test_a_bucket_of_more_than_a_frame_moves_while_it_is_written_to(workshop):
 
 
 @pytest.mark.parametrize("size_bytes", [20_000_000, 280_000_000], ids=["small", "large"])
-def test_a_master_of_an_older_version_is_given_whole_buckets(workshop, size_bytes):
-    """The bucket goes to it, or the log and the status say why not."""
+def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(workshop, size_bytes):
+    """Either the bucket moves, or the log and the status report why it cannot."""
     cluster, first, second, tenant, count = large_tenants(workshop, size_bytes, env={"PICODATA_PROTOCOL": "0"})
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
-    # It has the bucket: a giver of an older version, then a taker.
+    # The older master has the bucket, so it is tested first as the source and then as the destination.
     second.call("set_weight", names[second.name], 0)
     if size_bytes < 256 << 20:
         wait_until(owns_all(first, names[first.name]), "the bucket to move")
@@ -261,14 +264,14 @@ def test_a_master_of_an_older_version_is_given_whole_buckets(workshop, size_byte
         wait_until(owns_all(first, names[second.name]), "the bucket to move back")
         assert first.sql(f"SELECT count(*) FROM t WHERE tenant = {tenant}") == [[count + 1]]
         return
-    trouble = wait_until(lambda: first.status()["moves"][0]["trouble"], "the reason why it stays")
-    assert "MiB" in trouble and f"does not go on: {trouble}" in first.log()
+    reason = wait_until(lambda: first.status()["moves"][0]["trouble"], "the reason why it stays")
+    assert "MiB" in reason and f"does not go on: {reason}" in first.log()
     for _ in range(100):
         first.call("crud.replace", "w", [tenant, 1], {"noreturn": True, "timeout": 2})
     assert "broke" not in first.log()
 
 
-def test_a_state_of_more_than_a_message_reaches_newcomers(workshop):
+def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(workshop):
     cluster = workshop.cluster(1, memtx_memory=MEMORY_BYTES).start()
     first = cluster[0]
     first.sql("CREATE TABLE g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")

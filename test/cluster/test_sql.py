@@ -1,4 +1,4 @@
-"""SQL through the API: results, errors with codes and places, and limits that leave the instance serving."""
+"""SQL through the API: results, errors with codes and positions, and limits that leave the instance serving."""
 
 import decimal
 import itertools
@@ -73,7 +73,7 @@ QUERIES = [
 
 
 @pytest.mark.parametrize("text, rows", QUERIES)
-def test_every_instance_answers_alike(shop, text, rows):
+def test_every_instance_returns_the_same_result(shop, text, rows):
     for instance in shop:
         assert instance.sql(text) == rows
 
@@ -87,7 +87,7 @@ def test_explain_shows_what_runs_where(shop):
     assert shop[1].sql("EXPLAIN ANALYZE SELECT count(*) FROM orders")
 
 
-def test_parameters(shop):
+def test_positional_and_numbered_parameters_are_bound_and_counted(shop):
     for instance in shop:
         assert instance.sql("SELECT id FROM orders WHERE id = ?", 5) == [[5]]
         assert instance.sql("SELECT count(*) FROM orders WHERE id >= $2 AND id < $1", 20, 10) == [[10]]
@@ -97,7 +97,7 @@ def test_parameters(shop):
     assert code == 20002, message
 
 
-def test_metadata_names_and_types(shop):
+def test_metadata_has_column_names_and_types(shop):
     answer = shop[2].call("sql", "SELECT id, total, customer AS c FROM orders WHERE id = 1", [])
     assert answer["metadata"] == [
         {"name": "id", "type": "integer"},
@@ -131,7 +131,7 @@ def test_every_type_round_trips(shop):
         assert instance.sql("SELECT * FROM types ORDER BY id") == [[i, *values] for i in range(4)]
 
 
-def test_changes_count_rows_and_show_everywhere(shop):
+def test_dml_returns_row_counts_and_is_visible_on_every_instance(shop):
     shop[0].sql("CREATE TABLE changes (id INT PRIMARY KEY, v INT)")
     assert shop[1].sql("INSERT INTO changes VALUES (1, 1), (2, 2), (3, 3), (4, 4)") == 4
     assert shop[2].sql("UPDATE changes SET v = v * 10 WHERE id > 1") == 3
@@ -144,7 +144,7 @@ def test_changes_count_rows_and_show_everywhere(shop):
     assert shop[2].sql("SELECT count(*) FROM changes") == [[6]]
 
 
-def test_schema_changes_are_everywhere_when_answered(shop):
+def test_ddl_is_applied_on_every_instance_when_it_returns(shop):
     for instance in shop:
         name = f"ddl{next(_names)}"
         instance.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
@@ -184,7 +184,7 @@ ERRORS = [
 
 
 @pytest.mark.parametrize("text, code, words", ERRORS)
-def test_errors_have_codes_and_say_what_and_where(shop, text, code, words):
+def test_errors_have_codes_and_name_the_object_or_position(shop, text, code, words):
     for instance in shop:
         found, message = error_of(instance, text)
         assert found == code, message
@@ -207,7 +207,7 @@ LARGE = {
 
 
 @pytest.mark.parametrize("what", LARGE)
-def test_monstrous_statements_get_an_answer_or_an_error(shop, what):
+def test_huge_statements_return_a_result_or_an_error(shop, what):
     try:
         assert isinstance(shop[1].call("sql", LARGE[what], [], {"timeout": 20})["rows"], list)
     except tarantool.error.DatabaseError as error:
@@ -216,7 +216,7 @@ def test_monstrous_statements_get_an_answer_or_an_error(shop, what):
         assert instance.sql("SELECT count(*) FROM orders") == [[300]]
 
 
-def test_a_result_beyond_the_limit_is_refused(shop):
+def test_a_result_above_sql_rows_max_is_refused(shop):
     text = "SELECT a.id FROM orders a CROSS JOIN orders b"
     shop[0].call("set_setting", "sql_rows_max", 1000)
     try:
@@ -229,7 +229,7 @@ def test_a_result_beyond_the_limit_is_refused(shop):
     assert len(shop[1].sql(text)) == 90_000
 
 
-def test_a_query_beyond_its_time_is_ended(shop):
+def test_a_query_is_stopped_at_its_timeout(shop):
     text = (
         "SELECT count(*) FROM items a CROSS JOIN items b CROSS JOIN items c CROSS JOIN items d"
         " WHERE a.price + b.price > c.price * d.price"
@@ -255,12 +255,12 @@ def test_wrong_arguments_are_refused(shop):
 
 
 def lookups(instance, text):
-    """What each scan of a join's larger side looked up."""
+    """Returns the `lookups=` value of each scan in EXPLAIN ANALYZE."""
     lines = [line for (line,) in instance.sql("EXPLAIN ANALYZE " + text)]
     return [line.split("lookups=")[1].split(",")[0] for line in lines if "lookups=" in line]
 
 
-def test_an_instance_without_buckets_knows_how_large_tables_are(workshop):
+def test_an_instance_without_buckets_has_table_size_estimates(workshop):
     *storages, router = workshop.cluster(3).start().wait_balanced()
     mine = next(i["replicaset"] for i in router.status()["instances"] if i["name"] == router.name)
     router.call("set_weight", mine, 0)
@@ -285,13 +285,13 @@ def test_an_instance_without_buckets_knows_how_large_tables_are(workshop):
         return (first, few, second) == ("shop", 20, "sale") and 4000 < many < 6000
 
     wait_until(smaller_side_first, "the router to hear of the rows")
-    # It goes on without the storages, as far as it can.
+    # Queries on global tables still work without the storages.
     for storage in storages:
         storage.stop()
     assert router.sql("SELECT count(*) FROM shop") == [[20]]
 
 
-def test_joins_look_up_few_keys_at_every_instance(cluster):
+def test_a_join_with_few_keys_uses_index_lookups_on_every_replicaset(cluster):
     a = cluster[0]
     a.sql("CREATE TABLE buyer (id INT PRIMARY KEY, name TEXT)")
     a.sql("CREATE TABLE sale (id INT PRIMARY KEY, buyer INT, total INT)")
@@ -299,7 +299,7 @@ def test_joins_look_up_few_keys_at_every_instance(cluster):
     a.call("crud.insert_many", "buyer", [[i, f"b{i}"] for i in range(1000)])
     a.call("crud.insert_many", "sale", [[i, i % 1000, i] for i in range(4000)])
     replicasets = len(a.status()["replicasets"])
-    # How many rows there are is heard of after a while.
+    # Row count estimates arrive with a delay.
     few = "SELECT count(*), sum(s.total) FROM buyer b JOIN sale s ON s.buyer = b.id WHERE b.name IN ('b5', 'b17')"
     wait_until(lambda: lookups(a, few) == ["2 by sale_buyer"] * replicasets, "all to look both up")
     assert a.sql(few) == [[8, 4 * 22 + 2 * 6000]]

@@ -1,6 +1,6 @@
-"""Statements that no good client sends: each gets an error of its own, the instance serves on, nothing is half written.
+"""Malformed and extreme statements: each gets a specific error, the instance keeps serving, and nothing is written.
 
-Texts that are not UTF-8 are in test_access.py, with other bytes that no client library sends.
+test_access.py covers invalid UTF-8 and other bytes that no client library sends.
 """
 
 import pytest
@@ -24,7 +24,7 @@ def loaded(shared_workshop):
 
 
 def refusal(instance, text, params=(), options=None):
-    """The number of the error that the statement is refused with; None when it is not."""
+    """Returns the error code of a statement, or None if it succeeds."""
     try:
         instance.call("sql", text, list(params), options)
     except tarantool.error.DatabaseError as error:
@@ -71,7 +71,7 @@ STATEMENTS = {
 
 
 @pytest.mark.parametrize("what", STATEMENTS)
-def test_a_bad_statement_gets_its_error(loaded, what):
+def test_a_bad_statement_fails_with_the_expected_code(loaded, what):
     text, code = STATEMENTS[what]
     for instance in loaded:
         assert refusal(instance, text) == code
@@ -94,14 +94,14 @@ PARAMETERS = {
 
 
 @pytest.mark.parametrize("what", PARAMETERS)
-def test_bad_parameters_get_their_error(loaded, what):
+def test_bad_parameters_fail_with_the_expected_code(loaded, what):
     text, params, code = PARAMETERS[what]
     for instance in loaded:
         assert refusal(instance, text, params) == code
     assert_untouched(loaded)
 
 
-def test_memory_that_runs_out_in_a_join_ends_the_statement_alone(loaded):
+def test_a_join_that_exceeds_its_memory_limit_fails_only_that_statement(loaded):
     pairs = "(SELECT a.v * 1000 + b.v AS k FROM t a CROSS JOIN t b)"
     join = f"SELECT x.k FROM {pairs} x JOIN {pairs} y ON x.k = y.k"
     for text in [

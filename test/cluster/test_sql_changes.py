@@ -1,5 +1,5 @@
-"""Changes and definitions on real processes: transactions, numbers given out once, schema changes under load, and
-errors that say what was done where."""
+"""DML and DDL on real processes: transactions, unique sequence values, schema changes under load, and errors that
+report what each replicaset changed."""
 
 import threading
 
@@ -16,28 +16,28 @@ def error_of(instance, text, *params):
 
 @pytest.fixture
 def table(cluster, request):
-    """Makes tables and drops them after the test."""
-    made = []
+    """Returns a function that creates a table; the tables are dropped after the test."""
+    created = []
 
     def make(name, definition):
         cluster[0].sql(f"CREATE TABLE {name} ({definition[0]}) {definition[1]}")
-        made.append(name)
+        created.append(name)
         return name
 
     yield make
-    for name in made:
+    for name in created:
         cluster[0].sql(f"DROP TABLE IF EXISTS {name} CASCADE")
 
 
 def owner_of(cluster, table, key):
-    """The replicaset that EXPLAIN names for a change of this key."""
+    """Returns the replicaset that EXPLAIN names for an update of this key."""
     lines = [row[0] for row in cluster[0].sql(f"EXPLAIN UPDATE {table} SET n = 0 WHERE {key}")]
     line = next(line for line in lines if "writes to" in line)
     assert "one replicaset" in line, lines
     return line.split("replicaset, ")[1].split(":")[0]
 
 
-def test_a_transaction_is_done_whole_or_not_at_all(cluster, table):
+def test_a_transaction_is_atomic(cluster, table):
     columns = "owner INT, name TEXT, n INT NOT NULL CHECK (n >= 0), PRIMARY KEY (owner, name)"
     table("account", (columns, "DISTRIBUTED BY (owner)"))
     cluster[0].sql("INSERT INTO account VALUES (1, 'a', 100), (1, 'b', 0), (2, 'a', 50)")
@@ -52,7 +52,7 @@ def test_a_transaction_is_done_whole_or_not_at_all(cluster, table):
         assert answer["row_count"] == 3, answer
         kinds = [("rows" in result, result.get("row_count")) for result in answer["results"]]
         assert kinds == [(False, 1), (False, 1), (True, None), (False, 1)]
-        # It sees what those before it did.
+        # The SELECT sees the earlier statements of its transaction.
         assert answer["results"][2]["rows"] == [[90 - 10 * number]]
     before = cluster[1].sql("SELECT * FROM account ORDER BY owner, name")
     code, message = error_of(cluster[1], move, 1000, 1000, "never")
@@ -95,7 +95,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize("text, code, words", REFUSED)
-def test_what_is_no_transaction_is_refused(cluster, table, text, code, words):
+def test_an_invalid_transaction_block_is_refused(cluster, table, text, code, words):
     table("place2", ("id INT PRIMARY KEY, n INT", ""))
     for instance in cluster:
         found, message = error_of(instance, text)
@@ -103,7 +103,7 @@ def test_what_is_no_transaction_is_refused(cluster, table, text, code, words):
         assert instance.sql("SELECT count(*) FROM place2") == [[0]]
 
 
-def test_an_error_on_one_replicaset_says_what_was_done_where(cluster, table):
+def test_a_partial_failure_reports_what_each_replicaset_changed(cluster, table):
     table("part", ("id INT PRIMARY KEY, n INT", ""))
     ids = range(40)
     owners = {i: owner_of(cluster, "part", f"id = {i}") for i in ids}
@@ -144,7 +144,7 @@ def test_explain_says_how_many_replicasets_a_change_writes_to(cluster, table):
     assert "all or nothing in the whole cluster" in line("UPDATE plan_global SET n = 1")
 
 
-def test_numbers_are_given_out_once_in_the_whole_cluster(cluster, table):
+def test_identity_values_are_unique_across_the_cluster(cluster, table):
     table("ticket", ("id BIGINT GENERATED ALWAYS AS IDENTITY (CACHE 7) PRIMARY KEY, who INT", ""))
     table("trace", ("who INT", ""))
     found, errors = [], []
@@ -173,7 +173,7 @@ def test_numbers_are_given_out_once_in_the_whole_cluster(cluster, table):
     assert cluster[0].sql("SELECT count(*) FROM trace") == [[2 * len(found)]]
 
 
-def test_a_definition_changes_under_statements_that_run(cluster, table):
+def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table):
     table("busy", ("id INT PRIMARY KEY, n INT NOT NULL", ""))
     cluster[0].sql("INSERT INTO busy VALUES " + ", ".join(f"({i}, 1)" for i in range(200)))
     stop, errors, wrote = threading.Event(), [], []
@@ -193,7 +193,7 @@ def test_a_definition_changes_under_statements_that_run(cluster, table):
                     try:
                         answer = connection.call("picodata.sql", (text, params))[0]
                     except tarantool.error.DatabaseError as error:
-                        # A statement that can be sent again, or not have been done for sure.
+                        # SCHEMA_CHANGED means that the statement had no effect and can be retried.
                         if error.args[0] != 20306:
                             raise
                         continue
@@ -234,7 +234,7 @@ def test_a_definition_changes_under_statements_that_run(cluster, table):
     assert cluster[0].sql("SELECT count(*), sum(n) FROM busy WHERE id < 200") == [[200, 200]]
 
 
-def test_a_restart_finds_definitions_and_gives_out_no_number_again(workshop):
+def test_a_restart_keeps_definitions_and_never_reuses_sequence_values(workshop):
     cluster = workshop.cluster(2).start()
     a = cluster[0]
     a.sql("CREATE TABLE kept (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n INT CHECK (n > 0))")
@@ -255,7 +255,7 @@ def test_a_restart_finds_definitions_and_gives_out_no_number_again(workshop):
         assert error_of(instance, "INSERT INTO kept (n) VALUES (0)")[0] == 20112
 
 
-def test_crud_is_held_to_the_same_definitions(cluster, table):
+def test_crud_enforces_the_same_constraints_and_defaults_as_sql(cluster, table):
     table("both", ("id INT PRIMARY KEY, n INT CHECK (n > 0), key UUID DEFAULT gen_random_uuid()", ""))
     table("nameless", ("n INT", ""))
     a = cluster[1]
@@ -286,7 +286,7 @@ def test_crud_is_held_to_the_same_definitions(cluster, table):
     assert cluster[0].sql("SELECT * FROM both ORDER BY id") == [[1, 1, 5], [9, 9, 9]]
 
 
-def test_a_unique_key_within_a_replicaset_is_kept(cluster, table):
+def test_a_unique_key_that_includes_the_sharding_key_is_enforced(cluster, table):
     table("visit", ("person TEXT, page TEXT, CONSTRAINT once UNIQUE (person, page)", "DISTRIBUTED BY (person)"))
     cluster[0].sql("INSERT INTO visit VALUES ('ann', '/'), ('bob', '/')")
     for instance in cluster:
@@ -296,14 +296,14 @@ def test_a_unique_key_within_a_replicaset_is_kept(cluster, table):
     assert cluster[1].sql("SELECT * FROM visit ORDER BY person") == [["ann", "/"], ["bob", "/"]]
 
 
-def test_a_statement_that_writes_while_its_instance_ends_does_not_invite_another_try(workshop):
-    only = workshop.cluster(1).start()[0]
-    only.sql("""CREATE TABLE t (id INT PRIMARY KEY); CREATE PROCEDURE p() LANGUAGE lua AS $$
+def test_a_write_interrupted_by_shutdown_has_an_unknown_outcome(workshop):
+    instance = workshop.cluster(1).start()[0]
+    instance.sql("""CREATE TABLE t (id INT PRIMARY KEY); CREATE PROCEDURE p() LANGUAGE lua AS $$
         picodata.crud.insert('t', {1}) require('fiber').channel():get() $$""")
-    only.eval("""require('fiber').create(function()
+    instance.eval("""require('fiber').create(function()
         local _, failure = pcall(require('picodata').sql, 'CALL p()')
         require('log').error('the call ended with %d', failure.code)
     end)""")
-    wait_until(lambda: only.call("crud.len", "t"), "the row")
-    only.stop()
-    assert "the call ended with 20202" in only.log()
+    wait_until(lambda: instance.call("crud.len", "t"), "the row")
+    instance.stop()
+    assert "the call ended with 20202" in instance.log()

@@ -1,4 +1,4 @@
-"""The statements of test/sql/*.slt, each asked of another instance of a cluster of two replicasets, and PostgreSQL."""
+"""Runs test/sql/*.slt on a cluster of two replicasets, rotating statements over its instances, and on PostgreSQL."""
 
 import re
 
@@ -8,7 +8,7 @@ import slt
 import tarantool
 from harness import ROOT, wait_until
 
-# The names of errors by their numbers, as users read them.
+# Error names by code, from the documentation.
 CODES = {
     int(number): name
     for number, name in re.findall(r"^\| (\d+) \| `(\w+)`", (ROOT / "docs" / "errors.md").read_text(), re.MULTILINE)
@@ -17,7 +17,7 @@ FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 
 
 def run(record, instance):
-    """What is wrong with the record on this instance, or None."""
+    """Runs a record on an instance. Returns a description of the mismatch, or None."""
     try:
         answer = instance.call("sql", record.sql, [])
     except tarantool.error.DatabaseError as error:
@@ -35,7 +35,7 @@ def run(record, instance):
 
 
 def catch_up(instance, previous):
-    """Waits for the writes to global tables that were made through another instance: they arrive a little later."""
+    """Waits until `instance` has the global table writes that were made through `previous`."""
     applied = previous.status()["raft_applied"]
     wait_until(lambda: instance.status()["raft_applied"] >= applied, "the Raft log to arrive")
 
@@ -61,7 +61,8 @@ def test_file(cluster, path):
 
 
 def run_on_postgresql(record, connection):
-    """What is wrong with the record there, or None. Messages are not compared."""
+    """Runs a record on PostgreSQL. Returns a description of the mismatch, or None. Error messages are not
+    compared."""
     try:
         answer = postgres.run(connection, record.sql)
     except postgres.psycopg.Error as error:

@@ -1,4 +1,5 @@
-"""What a statement may use, how it is ended, and that nothing of it stays open at any instance."""
+"""Resource limits and cancellation of statements, and that a stopped statement leaves nothing open on any
+instance."""
 
 import pathlib
 import signal
@@ -12,13 +13,13 @@ LIMIT_EXCEEDED, TIMEOUT, CANCELLED, ARGUMENT = 20200, 20201, 20203, 20002
 NO_SUCH_INSTANCE, UNREACHABLE, NO_MASTER = 20309, 20305, 20302
 ROWS = 3000
 
-# Each takes minutes: at the storages, which return nothing before they are done; at the router; in both.
+# Each query takes minutes: on the storages, which return nothing until they finish; on the router; or on both.
 AT_STORAGES = "SELECT count(*) FROM t JOIN g a ON TRUE JOIN g b ON TRUE WHERE t.v + a.v > b.v * 3"
 SOME = "(SELECT v FROM t LIMIT 2900)"
 AT_ROUTER = f"SELECT count(*) FROM {SOME} a, {SOME} b, {SOME} c WHERE a.v + b.v > c.v * 3"
 TUPLES = "SELECT a.v + b.v + c.v + d.v AS s FROM t JOIN g a ON TRUE JOIN g b ON TRUE JOIN g c ON TRUE JOIN g d ON TRUE"
 MANY_ROWS = f"SELECT count(*) FROM ({TUPLES} LIMIT 80000000000000) x"
-# One step of a join, which would end with the first pair that it finds.
+# A join that finds no pair, so that a single step of it never produces output.
 NOTHING_AT_STORAGES = "SELECT t.v FROM t JOIN (SELECT a.v + b.v + c.v AS v FROM g a, g b, g c) g ON t.v > g.v + 100000"
 NOTHING_AT_ROUTER = f"SELECT 1 FROM {SOME} a JOIN (SELECT b.v + c.v AS v FROM {SOME} b, {SOME} c) d ON a.v > d.v + 9999"
 LONG = {
@@ -47,43 +48,43 @@ def fill(cluster):
 
 
 def timers(instance):
-    """The threads that timers of a process signal."""
+    """Returns the ids of the threads that the process's timers signal."""
     lines = pathlib.Path(f"/proc/{instance.process.pid}/timers").read_text().splitlines()
     return [int(line.split("tid.")[1]) for line in lines if line.startswith("notify:")]
 
 
 def workers(instance):
-    """The worker threads of a process."""
+    """Returns the ids of the process's worker threads."""
     tasks = pathlib.Path(f"/proc/{instance.process.pid}/task").iterdir()
     return [int(task.name) for task in tasks if (task / "comm").read_text().strip() == "pico-worker"]
 
 
-def is_signal(instance, thread, mask):
-    """Whether SIGURG is in a mask of a thread."""
+def has_sigurg(instance, thread, mask):
+    """Whether SIGURG is set in a signal mask of a thread."""
     lines = pathlib.Path(f"/proc/{instance.process.pid}/task/{thread}/status").read_text().splitlines()
     bits = next(int(line.split()[1], 16) for line in lines if line.startswith(f"{mask}:"))
     return bool(bits >> (signal.SIGURG - 1) & 1)
 
 
-def test_worker_threads_are_made_to_yield(loaded):
+def test_worker_threads_are_preempted_by_a_timer_signal(loaded):
     a = loaded[0]
     assert a.sql("SELECT max(r) FROM (SELECT row_number() OVER (ORDER BY v DESC) AS r FROM t) x") == [[ROWS]]
     assert timers(a), "a thread that has computed has a timer"
     assert set(timers(a)) <= set(workers(a))
     for thread in timers(a):
-        assert is_signal(a, thread, "SigCgt")
-        # The signal is blocked while its handler runs, which yields there.
-        wait_until(lambda thread=thread: not is_signal(a, thread, "SigBlk"), "a thread that takes the signal")
+        assert has_sigurg(a, thread, "SigCgt")
+        # The signal is blocked while its handler runs, and the thread yields inside the handler.
+        wait_until(lambda thread=thread: not has_sigurg(a, thread, "SigBlk"), "a thread that takes the signal")
 
 
-def test_signals_that_somebody_sends_do_no_harm(loaded):
+def test_external_sigurg_signals_do_not_affect_a_query(loaded):
     a = loaded[0]
-    asked = Asked(a, "SELECT count(*) FROM t JOIN g a ON TRUE WHERE t.v + a.v > 0")
-    while asked.is_alive():
+    query = BackgroundQuery(a, "SELECT count(*) FROM t JOIN g a ON TRUE WHERE t.v + a.v > 0")
+    while query.is_alive():
         a.process.send_signal(signal.SIGURG)
-        asked.join(0.001)
-    assert asked.outcome() is None
-    assert asked.answer["rows"] == [[ROWS * ROWS - 1]]
+        query.join(0.001)
+    assert query.outcome() is None
+    assert query.answer["rows"] == [[ROWS * ROWS - 1]]
 
 
 def error_of(instance, text, options, params=()):
@@ -92,8 +93,8 @@ def error_of(instance, text, options, params=()):
     return raised.value.args[0]
 
 
-class Asked(threading.Thread):
-    """A statement that another thread waits for; `error` is the number of the error that it ended with."""
+class BackgroundQuery(threading.Thread):
+    """A statement that runs in a background thread. `error` is its error code, if it failed."""
 
     def __init__(self, instance, text, options=None):
         super().__init__(daemon=True)
@@ -116,7 +117,7 @@ class Asked(threading.Thread):
 
 
 def listed(instance, text):
-    """The ids of what runs with this text anywhere, as one instance sees it."""
+    """Returns the ids of running statements with this SQL text, as one instance sees them."""
     return [query["id"] for query in instance.call("queries")["queries"] if query["text"] == text]
 
 
@@ -137,18 +138,18 @@ def assert_nothing_open(cluster):
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
 def test_a_query_is_cancelled_by_its_id_from_any_instance(loaded, text):
-    asked = Asked(loaded[0], text)
+    query = BackgroundQuery(loaded[0], text)
     number = wait_until(lambda: listed(loaded[1], text), "the query to be listed")[0]
     assert number.startswith(f"{loaded[0].name}-")
     assert loaded[2].call("cancel", number) is True
-    assert asked.outcome() == CANCELLED
+    assert query.outcome() == CANCELLED
     assert loaded[2].call("cancel", number) is False
     assert_nothing_open(loaded)
 
 
-# A fiber that asks and is cancelled waits no longer; its statement is not listed any more, so no other client could end
-# it.
-LEAVE = """
+# Cancels the fiber that runs a statement. The statement is then no longer listed, so no other client could cancel
+it.
+CANCEL_CALLER = """
     local fiber, picodata = require('fiber'), require('picodata')
     local asked = fiber.new(picodata.sql, ..., {}, {timeout = 3600})
     asked:set_joinable(true)
@@ -160,12 +161,12 @@ LEAVE = """
 
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
-def test_a_query_ends_when_who_asked_is_cancelled(loaded, text):
-    assert loaded[0].eval(LEAVE, text)[0] == CANCELLED
+def test_a_query_stops_when_its_callers_fiber_is_cancelled(loaded, text):
+    assert loaded[0].eval(CANCEL_CALLER, text)[0] == CANCELLED
     assert_nothing_open(loaded)
 
 
-# Ends a query of several parts again and again, after ever more turns of the event loop: between any two of its steps.
+# Cancels a query of several fragments repeatedly, after more and more event loop turns, to hit every step.
 CANCEL_EARLY = """
     local text, times = ...
     local fiber, picodata, ended = require('fiber'), require('picodata'), 0
@@ -181,12 +182,12 @@ CANCEL_EARLY = """
 """
 
 
-def test_a_query_that_is_cancelled_between_any_two_of_its_steps_leaves_nothing_open(loaded):
+def test_a_query_cancelled_at_any_step_leaves_nothing_open(loaded):
     assert loaded[0].eval(CANCEL_EARLY, AT_ROUTER, 300)[0] > 0
     assert_nothing_open(loaded)
 
 
-def test_ids_that_name_nothing_are_refused(loaded):
+def test_cancel_refuses_invalid_ids(loaded):
     for argument, code in [("i1", ARGUMENT), ("i1-x", ARGUMENT), (1, ARGUMENT), ("i9-1", NO_SUCH_INSTANCE)]:
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             loaded[0].call("cancel", argument)
@@ -194,12 +195,12 @@ def test_ids_that_name_nothing_are_refused(loaded):
 
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
-def test_a_query_ends_at_its_deadline_everywhere(loaded, text):
+def test_a_query_stops_on_all_instances_at_its_deadline(loaded, text):
     assert error_of(loaded[0], text, {"timeout": 0.3}) == TIMEOUT
     assert_nothing_open(loaded)
 
 
-def test_a_query_stays_within_the_memory_of_its_call(loaded):
+def test_a_query_is_limited_by_the_memory_max_mb_option(loaded):
     # A sort of nine million rows, and a hash table of as many groups.
     pairs = "(SELECT a.v * 10000 + b.v AS k FROM g a CROSS JOIN g b)"
     for text in [
@@ -213,7 +214,7 @@ def test_a_query_stays_within_the_memory_of_its_call(loaded):
 
 
 def memory_mb(instance, what):
-    """What /proc says of a process' memory."""
+    """Returns a memory figure of the process from /proc, in MB."""
     lines = pathlib.Path(f"/proc/{instance.process.pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) // 1024 for line in lines if line.startswith(what))
 
@@ -229,10 +230,10 @@ def memory_mb(instance, what):
         "SELECT count(*) FROM (SELECT DISTINCT t.id, s.x FROM t, (VALUES (repeat('x', 900000))) s (x)) u",
     ],
 )
-def test_a_long_text_for_each_row_is_refused_before_it_is_made(loaded, text):
+def test_large_per_row_strings_are_refused_before_they_are_allocated(loaded, text):
     before = {}
     for instance in loaded:
-        # The peak of its memory begins again.
+        # Reset the peak resident set size.
         pathlib.Path(f"/proc/{instance.process.pid}/clear_refs").write_text("5")
         before[instance.name] = memory_mb(instance, "VmHWM")
     assert error_of(loaded[0], text, {"memory_max_mb": 128}) == LIMIT_EXCEEDED
@@ -241,21 +242,21 @@ def test_a_long_text_for_each_row_is_refused_before_it_is_made(loaded, text):
     assert all(memory_mb(instance, "VmHWM") - before[instance.name] < 600 for instance in loaded)
 
 
-def test_a_query_answers_no_more_rows_than_its_call_takes(loaded):
+def test_a_result_is_limited_by_the_rows_max_option(loaded):
     assert error_of(loaded[0], "SELECT id FROM t", {"rows_max": ROWS - 1}) == LIMIT_EXCEEDED
     assert len(loaded[0].call("sql", "SELECT id FROM t", [], {"rows_max": ROWS})["rows"]) == ROWS
     assert_nothing_open(loaded)
 
 
-def test_options_that_make_no_sense_are_refused(loaded):
+def test_invalid_options_are_refused(loaded):
     for options in [{"rows_max": 0}, {"memory_max_mb": -1}, {"timeout": 0}, {"timeout": 1e9}, {"rows": 1}]:
         assert error_of(loaded[0], "SELECT 1", options) == ARGUMENT, options
 
 
-def test_more_queries_than_places_wait(loaded):
+def test_queries_above_sql_concurrent_max_wait_for_a_slot(loaded):
     loaded[0].call("set_setting", "sql_concurrent_max", 1)
     try:
-        first = Asked(loaded[0], MANY_ROWS)
+        first = BackgroundQuery(loaded[0], MANY_ROWS)
         wait_until(lambda: listed(loaded[0], MANY_ROWS), "the first query to be listed")
 
         def is_full():
@@ -267,7 +268,7 @@ def test_more_queries_than_places_wait(loaded):
 
         wait_until(is_full, "the first query to take the only place")
         waits = "SELECT count(*) + 1 FROM t"
-        second = Asked(loaded[0], waits)
+        second = BackgroundQuery(loaded[0], waits)
         wait_until(lambda: listed(loaded[0], waits), "the second query to be listed")
         assert loaded[0].sql("SELECT v FROM t WHERE id = 7") == [[7]], "a statement on a key needs no place"
         assert loaded[0].call("cancel", listed(loaded[0], MANY_ROWS)[0])
@@ -279,19 +280,19 @@ def test_more_queries_than_places_wait(loaded):
     assert_nothing_open(loaded)
 
 
-def test_a_change_that_is_cancelled_before_it_writes_wrote_nothing(loaded):
+def test_an_update_cancelled_before_it_writes_changes_nothing(loaded):
     text = f"UPDATE t SET v = -1 WHERE v IN ({AT_STORAGES.replace('t.v', 't.id')})"
-    asked = Asked(loaded[0], text)
+    query = BackgroundQuery(loaded[0], text)
     number = wait_until(lambda: listed(loaded[0], text), "the statement to be listed")[0]
     assert loaded[1].call("cancel", number) is True
-    assert asked.outcome() == CANCELLED
+    assert query.outcome() == CANCELLED
     assert loaded[1].sql("SELECT count(*), min(v) FROM t") == [[ROWS, 0]]
     assert_nothing_open(loaded)
 
 
 @pytest.fixture
-def own(workshop):
-    """A cluster that may be broken, with its leader, which is asked, and another instance."""
+def private_cluster(workshop):
+    """Returns a cluster that the test may break, its leader, and another instance."""
     cluster = workshop.cluster(3).start().wait_balanced()
     fill(cluster)
     leader = cluster.leader()
@@ -300,8 +301,8 @@ def own(workshop):
 
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
-def test_a_silent_storage_ends_the_query_at_its_deadline(own, text):
-    cluster, asked, victim = own
+def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text):
+    cluster, asked, victim = private_cluster
     victim.pause()
     try:
         assert error_of(asked, text, {"timeout": 1}) in (TIMEOUT, UNREACHABLE, NO_MASTER)
@@ -312,18 +313,18 @@ def test_a_silent_storage_ends_the_query_at_its_deadline(own, text):
 
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
-def test_a_dying_storage_ends_the_query(own, text):
-    cluster, asked, victim = own
-    query = Asked(asked, text, {"timeout": 5})
+def test_a_query_fails_when_a_storage_crashes(private_cluster, text):
+    cluster, asked, victim = private_cluster
+    query = BackgroundQuery(asked, text, {"timeout": 5})
     wait_until(lambda: listed(asked, text), "the query to be listed")
     victim.kill()
     assert query.outcome() is not None
     assert_nothing_open(cluster)
 
 
-def test_a_dying_router_leaves_nothing_at_the_storages(own):
-    cluster, asked, victim = own
-    Asked(victim, AT_STORAGES, {"timeout": 3})
+def test_a_router_crash_leaves_nothing_open_on_the_storages(private_cluster):
+    cluster, asked, victim = private_cluster
+    BackgroundQuery(victim, AT_STORAGES, {"timeout": 3})
     wait_until(lambda: listed(asked, AT_STORAGES), "the query to be listed")
     victim.kill()
     assert_nothing_open(cluster)

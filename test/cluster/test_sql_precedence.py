@@ -63,7 +63,8 @@ OPERATORS = {
     "s": ["{s} AT TIME ZONE 'Asia/Tokyo'", "{s} + INTERVAL '10 hours'"],
 }
 
-# The two differences that docs/sql.md names: a pattern sign binds less tightly than `||`, and ESCAPE takes a literal.
+# The two differences that docs/sql.md lists: a pattern operator binds less tightly than `||`, and ESCAPE takes a
+# literal.
 SIGNS = "|".join(map(re.escape, PATTERN_SIGNS))
 DOCUMENTED = re.compile(rf"\w ({SIGNS}) \w+ \|\||ESCAPE '!'( \|\||::)")
 
@@ -82,7 +83,7 @@ EXPRESSIONS_IN_A_QUERY = 50
 
 
 def pairs():
-    """Each operator with each other one as one of its operands."""
+    """Returns each operator with each other operator as one of its operands."""
     texts = {}
     for outer in itertools.chain(*OPERATORS.values()):
         for operand in re.finditer(r"\{(\w)\}", outer):
@@ -113,7 +114,7 @@ def query(texts):
 
 
 def shown(value):
-    """Powers are doubles here and may be decimals there; JSON is printed with other spaces."""
+    """Normalizes a value: powers are doubles here and may be decimals in PostgreSQL, and JSON spacing differs."""
     if isinstance(value, (bool, str, list)) or value is None:
         return slt.show(value).replace(" ", "")
     return f"{float(value):.9g}"
@@ -133,7 +134,7 @@ def instance(shared_workshop):
 
 @pytest.fixture(scope="module")
 def expected(server):
-    """PostgreSQL's values of each text that it accepts."""
+    """Returns PostgreSQL's values for each expression that it accepts."""
     values = {}
     with server.connect("precedence") as connection:
         for statement in definitions():
@@ -147,7 +148,8 @@ def expected(server):
 
 
 def differences(instance, texts, expected):
-    """The texts with other values than PostgreSQL's. They go through a view, which is printed and parsed again."""
+    """Returns the expressions whose values differ from PostgreSQL's. A view is used, so each is also printed and
+    reparsed."""
     try:
         instance.sql(f"CREATE VIEW pairs AS {query(texts)}")
         try:
@@ -171,7 +173,7 @@ def test_every_pair_of_operators_groups_as_in_postgresql(instance, expected):
     assert not wrong, f"{len(wrong)} of {len(texts)}:\n" + "\n".join(wrong)
 
 
-def test_conditions_of_procedures_group_alike(instance):
+def test_conditions_in_procedures_use_the_same_precedence(instance):
     instance.sql("CREATE TABLE kept (id INT PRIMARY KEY)")
     instance.sql("INSERT INTO kept VALUES (1), (2)")
     block = "DO $$ BEGIN IF true IS DISTINCT FROM true {} THEN DELETE FROM kept WHERE id = {}; END IF; END $$"

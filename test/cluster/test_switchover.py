@@ -1,5 +1,4 @@
-"""What is planned is not noticed: a master hands over when asked, and an instance that shuts down hands over what it
-leads."""
+"""Planned changes of master are invisible to clients, both on `switchover` and when an instance shuts down."""
 
 import concurrent.futures
 import itertools
@@ -15,7 +14,7 @@ WRITES = 200
 
 
 class Writers:
-    """Clients that replace rows through one instance; any error at all is kept."""
+    """Clients that replace rows through one instance and record every error."""
 
     def __init__(self, instance, count=8):
         self.errors, self.written, self.is_over = [], itertools.count(), threading.Event()
@@ -54,9 +53,9 @@ def cluster(workshop):
 
 
 @pytest.fixture
-def unheard(workshop):
-    """A master hands over to its replica before it hears that this one has its last row. Returns the two, the name of
-    their replicaset, and the write that waits."""
+def lost_acknowledgement(workshop):
+    """Switches over before the master receives the replica's acknowledgement of its last row. Yields the master, the
+    replica, the replicaset's name and the pending write."""
     _, relay, master, replica = workshop.pair_behind_relay()
     name = master.status()["replicasets"][0]["name"]
     master.call("set_setting", "offline_after_ms", 600_000)
@@ -65,7 +64,7 @@ def unheard(workshop):
         writing = pool.submit(master.connect(timeout_s=60).call, "picodata.crud.replace", ("t", [1, 1]))
         try:
             wait_until(lambda: replica.eval("return box.space.t:count()") == [1], "the replica to have the row")
-            time.sleep(0.3)  # It reports for this long to the leader that its follower lacks the row.
+            time.sleep(0.3)  # Lets the master report to the leader that its replica lacks the row.
             assert not writing.done()
             assert replica.call("switchover", name) == replica.name
         finally:
@@ -73,17 +72,17 @@ def unheard(workshop):
         yield master, replica, name, writing
 
 
-def test_a_write_that_all_have_is_acknowledged_though_its_master_never_heard_so(unheard):
-    _, replica, _, writing = unheard
+def test_a_replicated_write_succeeds_although_its_acknowledgement_is_lost_in_a_switchover(lost_acknowledgement):
+    _, replica, _, writing = lost_acknowledgement
     writing.result()
     assert replica.sql("SELECT * FROM t") == [[1, 1]]
 
 
-def test_a_new_master_counts_nobody_out_who_had_no_time_to_acknowledge(unheard):
-    """If it were lost just then, no member could take over."""
-    master, replica, name, _ = unheard
+def test_a_new_master_gives_replicas_time_to_acknowledge_before_removing_them(lost_acknowledgement):
+    """Otherwise no member could take over if the new master failed right then."""
+    master, replica, name, _ = lost_acknowledgement
     master.call("set_setting", "offline_after_ms", 800)
-    time.sleep(1)  # What no replica acknowledged while it was the master is older than that now.
+    time.sleep(1)  # The old master's unacknowledged write is now older than that limit.
     assert replica.call("switchover", name, master.name) == master.name
     wait_until(lambda: replica.in_sync(name) == {master.name, replica.name}, "both to be in sync")
     changes = [line for i in (master, replica) for line in i.log().splitlines() if f"{name} has in sync: " in line]
@@ -104,7 +103,7 @@ def test_a_switchover_is_not_seen_by_clients(cluster):
     assert [i.eval("return box.info.uuid")[0] for i in (master, replica)] == uuids, "nothing was left behind"
 
 
-def test_a_switchover_to_nobody_is_refused(cluster):
+def test_a_switchover_without_a_valid_target_is_refused(cluster):
     name, master, replica, asked = cluster.pick()
 
     def refused(*args):
@@ -136,12 +135,12 @@ def test_a_master_that_shuts_down_hands_over_first(cluster, with_leader):
     assert master.exit_code() == 0
 
 
-def test_an_old_master_whose_transaction_ends_after_the_change_rejoins_without_it(workshop):
+def test_an_old_master_that_commits_after_the_switchover_rejoins_without_that_row(workshop):
     cluster = workshop.pairs()
     name, old, new, asked = cluster.pick()
     asked.call("switchover", name, new.name)
     cluster.wait_in_sync()
-    # An index build that began before the change commits in the same way, whenever it is done.
+    # An index build that began before the switchover commits in the same way, whenever it finishes.
     old.eval("box.cfg{read_only = false} box.space.t:replace{1, -1, 0} box.cfg{read_only = true}")
     wait_until(lambda: "discards its data and rejoins" in old.log(), "the row to be noticed")
     cluster.wait_whole().wait_in_sync()

@@ -1,4 +1,4 @@
-"""Tables that the system fills: what is in them, who sees what, and that nobody writes them."""
+"""System tables: their contents, who can see which rows, and that they are read-only."""
 
 import concurrent.futures
 
@@ -60,7 +60,7 @@ def shop(cluster):
     return cluster
 
 
-def test_every_table_is_read_on_every_instance_by_everybody(shop):
+def test_every_system_table_is_readable_by_any_user_on_any_instance(shop):
     for instance in shop:
         ann = login(instance, "ann")
         for name in [f"_pico_{own}" for own in OWN] + [f"information_schema.{standard}" for standard in STANDARD]:
@@ -69,7 +69,7 @@ def test_every_table_is_read_on_every_instance_by_everybody(shop):
             assert sql(ann, f"SELECT count(*) FROM {name}") == [[len(rows)]]
 
 
-def test_they_say_what_is_there(shop):
+def test_system_tables_describe_the_schema_and_topology(shop):
     one = shop[1]
     assert one.sql("SELECT name, type, is_nullable, default_value FROM _pico_column WHERE table_name = 'goods'") == [
         ["id", "integer", False, None],
@@ -101,7 +101,7 @@ def test_they_say_what_is_there(shop):
     assert len(one.sql("SELECT i.name FROM _pico_instance i JOIN _pico_replicaset r ON r.master = i.name")) == 2
 
 
-def test_bodies_are_shown_to_those_who_may_call(shop):
+def test_routine_bodies_are_visible_only_with_the_execute_privilege(shop):
     ann = login(shop[2], "ann")
     assert sql(ann, "SELECT name, body FROM _pico_routine") == [["clean", None]]
     shop[0].sql("GRANT EXECUTE ON PROCEDURE clean TO ann")
@@ -110,7 +110,7 @@ def test_bodies_are_shown_to_those_who_may_call(shop):
     ]
 
 
-def test_they_join_tables_and_stand_in_views(shop):
+def test_system_tables_can_be_used_in_joins_and_views(shop):
     admin = shop[0]
     admin.sql("INSERT INTO goods (id, price) VALUES (1, 2), (2, 3)")
     assert admin.sql(
@@ -135,13 +135,13 @@ def test_they_join_tables_and_stand_in_views(shop):
         ("SELECT * FROM _pico_users", "does not exist"),
     ],
 )
-def test_nobody_writes_them_or_takes_their_names(shop, text, named):
+def test_system_tables_are_read_only_and_their_names_are_reserved(shop, text, named):
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         shop[0].sql(text)
     assert named in raised.value.args[1], raised.value.args
 
 
-def test_statements_that_run_are_shown_to_their_users_and_to_monitors(cluster):
+def test_running_statements_are_visible_to_their_users_and_to_monitors(cluster):
     admin = cluster[0]
     admin.sql("CREATE USER watcher PASSWORD 'a good password'")
     admin.sql("CREATE PROCEDURE linger() LANGUAGE lua AS $$ require('fiber').channel():get() $$")

@@ -1,4 +1,4 @@
-"""Tasks and schedules while a replicaset is down for so long that requests for it fail at once."""
+"""Tasks and schedules while a replicaset is down for so long that requests to it fail immediately."""
 
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -12,7 +12,7 @@ function role.tasks.tick(tx) note(tx.idempotency_key) end
 """
 
 
-def test_waits_claims_and_pauses_outlast_an_outage(workshop):
+def test_waits_claims_and_pauses_survive_an_outage(workshop):
     cluster = workshop.cluster(3).start().wait_balanced()
     db = cluster.leader()
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")

@@ -1,4 +1,4 @@
-"""Tasks that are claimed: by `compute` in the cluster, and by workers outside. Schedules."""
+"""Tasks that are claimed, by `compute` in the cluster or by external workers, and schedules."""
 
 import itertools
 from concurrent.futures import ThreadPoolExecutor
@@ -89,7 +89,7 @@ def test_an_upgrade_that_interrupts_a_compute_uses_no_attempt(db):
     assert ended(db, task)["result"] == "2"
 
 
-def test_extend_renews_the_lease_for_the_length_that_it_had(db, queue):
+def test_extend_without_a_duration_reuses_the_last_lease_length(db, queue):
     def lease_s():
         shown = db.call("task.get", task)
         return (datetime.fromisoformat(shown["lease_until"]) - datetime.fromisoformat(shown["created_at"])).seconds
@@ -122,7 +122,7 @@ def test_waits_end_when_their_connection_has_closed(cluster, db, queue):
     wait_until(lambda: all(waiting_calls(instance) < 100 for instance in cluster), "the waits to end")
 
 
-def test_a_worker_ends_a_task_through_any_instance_with_statements(cluster, db, key):
+def test_a_worker_can_finish_a_task_with_sql_through_any_instance(cluster, db, key):
     task = submit(db, "w.render", key, "film")
     assert "video" in db.call("task.get", task)["waits_for"]
     (claimed,) = claim(cluster[1], "video", max=4)
@@ -138,7 +138,7 @@ def test_a_worker_ends_a_task_through_any_instance_with_statements(cluster, db, 
     assert db.sql("SELECT v FROM t WHERE id = ?", key) == [[6]]
 
 
-def test_a_late_finish_counts_unless_the_task_was_given_to_another(db, queue):
+def test_a_late_finish_is_accepted_unless_the_task_was_claimed_again(db, queue):
     task = submit(db, "w.plain", queue=queue)
     (first,) = claim(db, queue, lease=0.05)
     (second,) = claim(db, queue, lease=0.05, wait=30)
@@ -150,7 +150,7 @@ def test_a_late_finish_counts_unless_the_task_was_given_to_another(db, queue):
     assert db.call("task.finish", second["token"], 7)["result"] == 7 and claim(db, queue) == []
 
 
-def test_fail_and_cancel_void_the_token(db, key, queue):
+def test_fail_and_cancel_invalidate_the_token(db, key, queue):
     task = submit(db, "w.render", key, queue=queue)
     for end in (
         lambda token: db.call("task.fail", token, "no", {"retry_after": 0}),
@@ -164,7 +164,7 @@ def test_fail_and_cancel_void_the_token(db, key, queue):
     assert db.call("task.fail", claim(db, queue, wait=30)[0]["token"], "no", {"give_up": True})["state"] == "dead"
 
 
-def test_at_most_once_is_never_given_out_twice(db, queue):
+def test_an_at_most_once_task_is_never_claimed_twice(db, queue):
     task = submit(db, "w.plain", queue=queue, semantics="at_most_once")
     claim(db, queue, lease=0.05, worker="press-3")
     assert (ended(db, task)["state"], claim(db, queue)) == ("lost", [])
@@ -173,7 +173,7 @@ def test_at_most_once_is_never_given_out_twice(db, queue):
     assert len(claim(db, queue)) == 1
 
 
-def test_a_queue_limits_what_runs(db, key, queue):
+def test_running_max_limits_the_running_tasks_of_a_queue(db, key, queue):
     db.call("task.set_queue", queue, {"running_max": 2})
     tasks = [submit(db, "w.plain", key, queue=queue) for _ in range(4)]
     first, _ = claim(db, queue, max=10)
@@ -182,7 +182,7 @@ def test_a_queue_limits_what_runs(db, key, queue):
     assert [task["id"] for task in claim(db, queue, max=10)] == [tasks[2]]
 
 
-def test_each_task_wakes_one_worker_wherever_it_waits_and_none_that_has_left(cluster, db, queue):
+def test_each_task_wakes_one_connected_worker_on_any_instance(cluster, db, queue):
     leave = """local address, queue = ...
     local gone = require('net.box').connect(address)
     gone:call('picodata.task.claim', {{queue = queue, wait = 60}}, {is_async = true}) gone:ping() gone:close()"""
@@ -194,16 +194,16 @@ def test_each_task_wakes_one_worker_wherever_it_waits_and_none_that_has_left(clu
         assert {task["id"] for worker in workers for task in worker.result()} == tasks
 
 
-def test_a_worker_needs_the_right_to_the_task_and_to_its_own_statements(db, key, queue):
-    hand = user(db, "hand")
+def test_a_worker_needs_privileges_for_the_task_and_for_its_statements(db, key, queue):
+    worker = user(db, "hand")
     submit(db, "w.render", key, queue=queue)
     plain = submit(db, "w.plain", key, queue=queue)
-    refusal("ACCESS_DENIED", claim, hand, queue)
+    refusal("ACCESS_DENIED", claim, worker, queue)
     db.sql("GRANT EXECUTE ON FUNCTION w.plain TO hand")
-    (task,) = claim(hand, queue, max=2)
-    refusal("ACCESS_DENIED", hand.call, "task.finish", claim(db, queue)[0]["token"], 1)
-    refusal("ACCESS_DENIED", hand.call, "task.finish", task["token"], 1, {"sql": [f"DELETE FROM t WHERE id = {key}"]})
-    assert hand.call("task.finish", task["token"], 1) == {"id": plain, "state": "done"}
+    (task,) = claim(worker, queue, max=2)
+    refusal("ACCESS_DENIED", worker.call, "task.finish", claim(db, queue)[0]["token"], 1)
+    refusal("ACCESS_DENIED", worker.call, "task.finish", task["token"], 1, {"sql": [f"DELETE FROM t WHERE id = {key}"]})
+    assert worker.call("task.finish", task["token"], 1) == {"id": plain, "state": "done"}
 
 
 def periods(db, schedule):
@@ -224,7 +224,7 @@ def test_a_schedule_fires_each_period_once_until_it_is_dropped(db):
     assert periods(db, "often") == fired
 
 
-def test_a_period_is_skipped_while_the_one_before_runs(db, key, queue):
+def test_a_period_is_skipped_while_the_previous_one_runs(db, key, queue):
     db.call("schedule.set", "slow", {"task": "w.plain", "table": "t", "key": key, "queue": queue, "every": 0.05})
     (first,) = claim(db, queue, wait=30)
     assert claim(db, queue, wait=0.3) == []
@@ -233,7 +233,7 @@ def test_a_period_is_skipped_while_the_one_before_runs(db, key, queue):
     db.call("schedule.drop", "slow")
 
 
-def test_schedules_of_a_role_come_and_go_with_its_versions(db):
+def test_a_roles_schedules_are_replaced_with_each_version(db):
     code = "function role.tasks.a() end"
     deploy(db, "timed", code, schedules={"a": {"task": "timed.a", "every": 0.05}})
     wait_until(lambda: periods(db, "timed.a"), "a period")
@@ -248,7 +248,7 @@ def progress(db, name, columns):
     return db.sql(f"SELECT {columns} FROM _pico_schedule WHERE name = ?", name)[0]
 
 
-def test_a_schedule_shows_its_runs_and_the_task_that_holds_it_up(cluster, db, queue):
+def test_a_schedule_shows_its_runs_and_the_task_that_blocks_it(cluster, db, queue):
     db.call("schedule.set", "held", {"task": "w.plain", "queue": queue, "every": 0.05})
     (first,) = claim(db, queue, wait=30)
     db.call("task.fail", first["token"], "later", {"retry_after": 1000})
@@ -261,7 +261,7 @@ def test_a_schedule_shows_its_runs_and_the_task_that_holds_it_up(cluster, db, qu
     db.call("schedule.drop", "held")
 
 
-def test_a_schedule_of_a_role_is_paused_and_run_by_hand(db):
+def test_a_roles_schedule_can_be_paused_and_run_manually(db):
     code, schedules = "function role.tasks.a() end", {"a": {"task": "halted.a", "every": 0.05, "missed": "all"}}
     deploy(db, "halted", code, schedules=schedules)
     db.call("schedule.pause", "halted.a")
@@ -295,7 +295,7 @@ def test_a_role_is_unhealthy_while_the_table_of_its_schedule_is_missing(db):
     db.call("role.drop", "closing", {"force": True})
 
 
-def test_the_limit_of_schedules_holds_for_roles(workshop):
+def test_the_schedule_limit_applies_to_roles_too(workshop):
     db = workshop.cluster(1).start()[0]
 
     def deploy_with(name, count, version="1"):
@@ -316,7 +316,7 @@ def test_a_schedule_whose_times_are_all_skipped_has_no_next_run(db):
     db.call("schedule.drop", "never")
 
 
-def test_a_wrong_schedule_is_named(db):
+def test_an_invalid_schedule_is_refused_with_the_reason(db):
     for timing, words in [
         ({"cron": "* * *"}, "3 fields"),
         ({"cron": "0 0 30 feb *"}, "never"),

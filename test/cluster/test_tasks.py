@@ -1,4 +1,5 @@
-"""Tasks on a cluster that stays whole: transactions, failures, keys, follow-ups, queues, SQL, rights, bad input."""
+"""Tasks on a cluster without faults: transactions, failures, keys, follow-ups, queues, SQL, privileges, bad
+input."""
 
 import itertools
 import json
@@ -49,8 +50,8 @@ def value(db, key):
     return db.sql("SELECT sum(v) FROM t WHERE id = ?", key)[0][0]
 
 
-def apart(db, key):
-    """Two keys of one replicaset, and one of the other."""
+def keys_on_both_replicasets(db, key):
+    """Returns two keys of one replicaset and one key of the other."""
     return [*keys_on(db, "default_1", 2, key * 1000), *keys_on(db, "default_2", 1, key * 1000)]
 
 
@@ -75,7 +76,7 @@ def test_tx_reads_and_writes_its_bucket_and_reads_global_tables(db, key):
     assert task.get("result") == [[[1], [3], [4]], [[1, 7]], [[1, 7]], [[1]]], task
 
 
-MISDEEDS = {
+FAILING_HANDLERS = {
     "error('boom')": "boom",
     "tx.insert('lines', {tx.key, 0})": "CHECK_VIOLATION",
     "pcall(tx.replace, 't', {tx.key + 1, 1})": "not in the bucket",
@@ -100,19 +101,19 @@ MISDEEDS = {
 }
 
 
-@pytest.mark.parametrize("code", MISDEEDS)
-def test_a_handler_that_fails_changes_nothing_and_harms_no_neighbour(db, key, code):
+@pytest.mark.parametrize("code", FAILING_HANDLERS)
+def test_a_failing_handler_changes_nothing_and_does_not_affect_other_tasks(db, key, code):
     queue = f"q{key}"
     db.call("task.pause", queue)
     tasks = [submit(db, "w.lua", key, body, attempts=1, queue=queue) for body in ("", code, "")]
     db.call("task.resume", queue)
     tasks = [ended(db, task) for task in tasks]
     assert [task["state"] for task in tasks] == ["done", "dead", "done"]
-    assert MISDEEDS[code] in tasks[1]["error"]
+    assert FAILING_HANDLERS[code] in tasks[1]["error"]
     assert value(db, key) == 2 and db.sql("SELECT v FROM rates") == [[7]]
 
 
-def test_a_task_without_a_key_reaches_no_sharded_row_and_tx_ends_with_its_handler(cluster, db):
+def test_a_keyless_task_cannot_access_sharded_rows_and_tx_expires_with_its_handler(cluster, db):
     assert "`table` and `key`" in run(db, "w.lua", None, "tx.get('t', 1)", attempts=1)["error"]
     run(db, "w.lua", None, "rawset(outside, 'kept', tx)")
     late = [i.eval("return rawget(_G, 'kept') and tostring(select(2, pcall(kept.get, 't', 1)))")[0] for i in cluster]
@@ -120,20 +121,20 @@ def test_a_task_without_a_key_reaches_no_sharded_row_and_tx_ends_with_its_handle
 
 
 @pytest.mark.parametrize("code", ["pcall(tx.give_up, 'poor')", "return nil, 'poor'", "return false, 'poor'"])
-def test_a_failure_that_is_not_raised_keeps_no_effect(db, key, code):
+def test_a_failure_reported_without_raising_rolls_back_the_effects(db, key, code):
     task = run(db, "w.lua", key, code, attempts=1)
     assert (task["state"], value(db, key)) == ("dead", None) and "poor" in task["error"]
     assert run(db, "w.lua", key, "return false")["result"] is False
 
 
-def test_numbers_keep_their_digits_on_the_way_through_sql(db):
+def test_task_arguments_submitted_through_sql_keep_all_digits(db):
     args = "[[0.1,1234567890123456.78,18446744073709551615]]"
     ((task,),) = db.sql("INSERT INTO _pico_task (task, args) VALUES ('w.echo', ?) RETURNING id", args)
     assert ended(db, task)["result"] == [0.1, Decimal("1234567890123456.78"), 2**64 - 1]
     assert db.sql("SELECT args, result FROM _pico_task WHERE id = ?", task) == [[args, args[1:-1]]]
 
 
-def test_failures_are_retried_as_the_handler_says(db, key):
+def test_the_handler_controls_retries(db, key):
     task = run(db, "w.lua", key, "if tx.attempt < 4 then tx.retry(0.01) end return tx.attempt")
     assert (task["result"], value(db, key)) == (4, 1)
     assert run(db, "w.lua", key, "assert(tx.attempt == 2)")["state"] == "done"
@@ -149,7 +150,7 @@ def test_failures_are_retried_as_the_handler_says(db, key):
 
 
 @pytest.mark.parametrize("semantics", ["exactly_once", "at_most_once"])
-def test_a_handler_that_asks_to_run_later_uses_no_attempt(db, key, semantics):
+def test_tx_retry_does_not_use_an_attempt(db, key, semantics):
     task = run(db, "w.lua", key, "if tx.attempt <= 12 then tx.retry(0) end", attempts=1, semantics=semantics)
     assert (task["state"], task["attempt"], task.get("errors"), value(db, key)) == ("done", 13, None, 1)
 
@@ -168,7 +169,7 @@ def test_failed_attempts_are_kept_and_logged(cluster, db, key):
     assert "is dead after attempt 2" in dead and "jam 2" in dead
 
 
-def test_lists_of_tasks_are_cancelled_and_retried(db, key):
+def test_cancel_and_retry_accept_lists_of_tasks(db, key):
     tasks = [submit(db, "w.echo", None, n, delay=1000) for n in range(5)]
     assert [task["state"] for task in db.call("task.cancel", tasks)] == ["cancelled"] * 5
     *retried, unknown = db.call("task.retry", [*tasks, "0" * 32])
@@ -180,7 +181,7 @@ def test_lists_of_tasks_are_cancelled_and_retried(db, key):
 
 
 def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
-    cause, near, far = apart(db, key)
+    cause, near, far = keys_on_both_replicasets(db, key)
     db.call("task.set_queue", "steps", {"ordered": True, "waiting_max": 20})
     code = """local ids = {}
     for n = 1, 30 do ids[n] = tx.submit{task = 'w.add', table = 't', key = %d, args = {1}, queue = 'steps'}.id end
@@ -196,7 +197,7 @@ def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
     assert [ended(db, task)["result"] for (task,) in tasks] == list(range(31, 61))
 
 
-def test_tasks_wait_for_their_time_expire_and_are_cancelled(db, key):
+def test_tasks_can_be_delayed_expire_and_be_cancelled(db, key):
     later = submit(db, "w.add", key, 1, run_at="2100-01-01 00:00:00+01")
     assert db.call("task.get", later)["run_at"].startswith("2099-12-31")
     assert "run_at" in refusal("TIMEOUT", db.call, "task.wait", later, {"timeout": 0.05})
@@ -209,7 +210,7 @@ def test_tasks_wait_for_their_time_expire_and_are_cancelled(db, key):
     assert value(db, key) == 2
 
 
-def test_an_idempotency_key_answers_the_same_task(cluster, db, key):
+def test_the_same_idempotency_key_returns_the_same_task(cluster, db, key):
     tasks = [run(instance, "w.add", key, 5, idempotency_key="a") for instance in cluster]
     assert all(task == tasks[0] for task in tasks) and value(db, key) == 5
     again = db.call("task.submit", order("w.add", [key], 5.0, idempotency_key="a"))
@@ -223,13 +224,13 @@ def test_an_idempotency_key_answers_the_same_task(cluster, db, key):
     wait_until(lambda: db.sql("SELECT id FROM _pico_task WHERE id = ?", brief) == [], "the key to be forgotten")
 
 
-def test_arguments_and_result_of_the_largest_size(db):
+def test_arguments_and_results_of_the_maximum_size_are_accepted(db):
     text = "x" * ((512 << 10) - 6)
     assert run(db, "w.echo", None, text)["result"] == text
 
 
-def test_follow_ups_exist_if_their_cause_commits(db, key):
-    cause, *targets = apart(db, key)
+def test_follow_ups_are_created_only_if_the_submitting_task_commits(db, key):
+    cause, *targets = keys_on_both_replicasets(db, key)
     for target in targets:
         follow_up = f"tx.submit{{task = 'w.add', table = 't', key = {target}, args = {{100}}}}"
         assert run(db, "w.lua", cause, follow_up + " error('no')", attempts=1)["state"] == "dead"
@@ -243,7 +244,7 @@ def test_follow_ups_exist_if_their_cause_commits(db, key):
 
 
 def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
-    cause, _, target = apart(db, key)
+    cause, _, target = keys_on_both_replicasets(db, key)
     db.call("task.set_queue", "small", {"waiting_max": 2, "paused": True})
     first, _ = (submit(db, "w.add", target, 1, queue="small", idempotency_key=k) for k in "ab")
     assert "limit of 2" in refusal("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
@@ -256,7 +257,7 @@ def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
     assert db.sql("SELECT waiting_max, paused FROM _pico_queue WHERE name = 'small'") == [[2, False]]
 
 
-def test_tasks_leave_memory_to_rows_and_history_gives_way_but_no_key(workshop):
+def test_the_task_memory_limit_evicts_history_but_not_idempotency_keys(workshop):
     db = workshop.cluster(1).start()[0]
     db.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     deploy(db, "w", ROLE)
@@ -274,7 +275,7 @@ def test_tasks_leave_memory_to_rows_and_history_gives_way_but_no_key(workshop):
     assert db.sql("INSERT INTO t VALUES (3, 3)") == 1 and value(db, 1) == 400
 
 
-def test_priority_goes_first_and_an_ordered_queue_keeps_the_order_of_a_key(cluster, db, key):
+def test_higher_priority_runs_first_and_an_ordered_queue_keeps_the_order_per_key(cluster, db, key):
     db.call("task.pause", "ranked")
     tasks = [submit(db, "w.note", key, rank, queue="ranked", priority=rank) for rank in (0, -5, 9, 1)]
     db.call("task.resume", "ranked")
@@ -289,8 +290,8 @@ def test_priority_goes_first_and_an_ordered_queue_keeps_the_order_of_a_key(clust
     assert [ended(db, task)["result"] for task in tasks] == list(range(1, 21))
 
 
-def test_sql_submits_alone_and_within_transactions(db, key):
-    own, near, far = apart(db, key)
+def test_sql_can_submit_tasks_alone_and_in_transactions(db, key):
+    own, near, far = keys_on_both_replicasets(db, key)
     insert = "INSERT INTO _pico_task (task, on_table, key, args) VALUES ('w.add', 't', ?, '[5]')"
     assert ended(db, db.sql(insert + " RETURNING id", f"[{far}]")[0][0])["result"] == 5
     both = f"BEGIN; {insert}; {insert}; INSERT INTO t VALUES (?, 0); COMMIT"
@@ -307,7 +308,7 @@ def test_sql_submits_alone_and_within_transactions(db, key):
     refusal("ACCESS_DENIED", db.call, "drop_table", "_pico_task_row")
 
 
-def test_procedures_handle_tasks_with_the_rights_of_a_call(db, key):
+def test_a_procedure_runs_as_a_task_with_the_same_privileges_as_a_call(db, key):
     db.sql("CREATE PROCEDURE put(k INT, n INT) LANGUAGE sql AS $$ INSERT INTO t VALUES (k, n) $$")
     body = "picodata.crud.update('t', k, {{'+', 'v', 1}}) assert(is_good)"
     db.sql(f"CREATE PROCEDURE bump(k INT, is_good BOOLEAN) LANGUAGE lua AS $$ {body} $$")
@@ -319,7 +320,7 @@ def test_procedures_handle_tasks_with_the_rights_of_a_call(db, key):
     assert value(db, key) == 4
 
 
-def test_data_of_a_task_is_for_its_submitter_and_operators(db, key):
+def test_task_data_is_visible_only_to_its_submitter_and_operators(db, key):
     ann, bob = user(db, "ann", "EXECUTE ON FUNCTION w.add"), user(db, "bob", "pg_read_all_data")
     refusal("ACCESS_DENIED", submit, bob, "w.add", key, 1)
     refusal("ACCESS_DENIED", bob.sql, "INSERT INTO _pico_task (task) VALUES ('w.add')")
@@ -367,7 +368,7 @@ BAD = [
 ]
 
 
-def test_bad_input_is_named_and_leaves_no_task(db):
+def test_an_invalid_submit_is_refused_with_the_reason_and_creates_no_task(db):
     for options, code, words in BAD:
         assert words in refusal(code, db.call, "task.submit", {"task": "w.add", "queue": "never", **options})
     refusal("ARGUMENT", db.eval, "require('picodata').task.submit{task = 'w.add', args = {print}}")
@@ -376,7 +377,7 @@ def test_bad_input_is_named_and_leaves_no_task(db):
     assert db.sql("SELECT count(*) FROM _pico_task WHERE queue = 'never'") == [[0]]
 
 
-def test_handlers_wait_for_start_and_have_the_configuration_everywhere(cluster, db):
+def test_handlers_wait_for_role_start_and_every_instance_has_the_configuration(cluster, db):
     code = """local n
     function role.start(config) assert(not rawget(outside, 'is_broken') or config.n == 2) n = config.n end
     function role.stop() n = nil end
@@ -393,7 +394,7 @@ def test_handlers_wait_for_start_and_have_the_configuration_everywhere(cluster, 
     assert [db.call("role.call", "late.given", [], {"on": instance.name}) for instance in cluster] == [2] * 4
 
 
-def test_who_waits_in_vain_hears_of_the_last_error(db):
+def test_a_wait_timeout_reports_the_tasks_last_error(db):
     task = submit(db, "w.lua", None, "tx.retry(1000, 'no paper')")
     wait_until(lambda: "error" in db.call("task.get", task), "the first attempt")
     assert "attempt 2, after PROCEDURE: no paper" in refusal("TIMEOUT", db.call, "task.wait", task, {"timeout": 0.1})

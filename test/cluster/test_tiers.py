@@ -1,4 +1,4 @@
-"""Tiers, rules, and rows that go from one tier to another."""
+"""Tiers, placement rules, and relocation of rows between tiers."""
 
 import itertools
 import random
@@ -34,7 +34,7 @@ def customers(db, name, engine="memtx"):
     return rows
 
 
-def test_a_rule_keeps_rows_in_its_tier_and_queries_ask_nobody_else(tiers):
+def test_a_rule_keeps_rows_in_its_tier_and_queries_skip_other_tiers(tiers):
     db = tiers[0]
     for name in ("a", "b", "c"):
         customers(db, name)
@@ -48,8 +48,8 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_ask_nobody_else(tiers):
     assert db.sql("SELECT * FROM _pico_rule WHERE table_name = 'a'") == [
         ["a", "germans", "country IN ('AT', 'DE')", "eu"]
     ]
-    for condition, asked in [("= 'DE'", "eu_1, eu_2"), ("> 'E'", "default_1, default_2")]:
-        assert f"Gather from [{asked}]" in str(db.sql(f"EXPLAIN SELECT * FROM a WHERE country {condition}"))
+    for condition, replicasets in [("= 'DE'", "eu_1, eu_2"), ("> 'E'", "default_1, default_2")]:
+        assert f"Gather from [{replicasets}]" in str(db.sql(f"EXPLAIN SELECT * FROM a WHERE country {condition}"))
     for other, gathers in [("b", 1), ("c", 2)]:
         text = f"SELECT count(*) FROM a JOIN {other} USING (country, id)"
         assert (db.sql(text), str(db.sql(f"EXPLAIN {text}")).count("Gather")) == ([[1999]], gathers)
@@ -57,7 +57,7 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_ask_nobody_else(tiers):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_no_request_fails_and_no_row_is_missed_while_rows_go_round(tiers, engine):
+def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine):
     db, name = tiers[0], f"round_{engine}"
     rows, (reader, writer, caller) = customers(db, name, engine), map(Client, tiers[1:])
     deploy(db, name, f"function role.functions.n(v) return #box.space.{name}.index[1]:select(v) end")
@@ -88,7 +88,7 @@ def test_no_request_fails_and_no_row_is_missed_while_rows_go_round(tiers, engine
     db.sql(f"DROP TABLE {name}")
 
 
-def test_a_thousand_queries_over_a_moving_table_answer_as_postgresql_does(tiers, server):
+def test_random_queries_during_relocations_match_postgresql(tiers, server):
     db, mover, dice, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect("moving")
     rows = customers(db, "m")
     peer.execute("CREATE TABLE m (id INT, v INT, country TEXT)")
@@ -117,12 +117,12 @@ def test_a_thousand_queries_over_a_moving_table_answer_as_postgresql_does(tiers,
     wait_rest(db)
 
 
-def test_rows_arrive_whichever_step_a_master_dies_at(workshop):
+def test_a_relocation_completes_after_a_master_crash_at_any_step(workshop):
     file = workshop.folder / "failpoint"
     cluster = start_with_tier(workshop.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(file)}), 2)
     cluster[0].sql(PLAIN)
     fill(cluster[0], 3000, 200)
-    for gone, (point, tier) in enumerate(
+    for deleted, (point, tier) in enumerate(
         zip(["stored", "copied", "sealed", "cleaning"], ["eu", "default"] * 2, strict=True), 1
     ):
         file.write_text(f"relocation.{point} exit\n")
@@ -130,16 +130,16 @@ def test_rows_arrive_whichever_step_a_master_dies_at(workshop):
         db = next(instance for instance in cluster if instance.name not in masters)
         db.sql(f"ALTER TABLE t SET TIER {tier}")
         (dead,) = wait_until(lambda: [i for i in cluster if not i.is_running()], "a master to die")
-        wait_until(lambda d=db, key=gone: d.call("crud.delete", "t", key), "a write")
+        wait_until(lambda d=db, key=deleted: d.call("crud.delete", "t", key), "a write")
         wait_until(lambda d=db: all(name.startswith("copies") for name in work(d)), "the rows to arrive without it")
         dead.disconnect()
         dead.start()
         wait_rest(cluster.wait_whole()[0])
-        wanted = [3000 - gone if instance.config.get("tier", "default") == tier else 0 for instance in cluster]
+        wanted = [3000 - deleted if instance.config.get("tier", "default") == tier else 0 for instance in cluster]
         assert [len(stored(instance, "t")) for instance in cluster] == wanted
 
 
-def test_a_move_is_shown_refuses_others_and_can_be_cancelled(tiers):
+def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled(tiers):
     db = tiers[0]
     db.sql(PLAIN)
     fill(db, 20_000, 1000)
@@ -157,7 +157,7 @@ def test_a_move_is_shown_refuses_others_and_can_be_cancelled(tiers):
     db.sql("DROP TABLE t")
 
 
-def test_tasks_tokens_keys_and_schedules_go_with_their_rows(tiers):
+def test_tasks_tokens_idempotency_keys_and_schedules_relocate_with_their_rows(tiers):
     db, key, place = tiers[0], ["DE", 0], {"table": "w"}
     customers(db, "w")
     code = """local function add(tx) tx.update('w', tx.key, {{'+', 'v', 1}}) end
@@ -204,7 +204,7 @@ ASCENDING = {
 
 
 @pytest.mark.parametrize("ty", ASCENDING)
-def test_a_rule_takes_the_rows_that_its_condition_finds(tiers, ty):
+def test_a_rule_relocates_exactly_the_rows_that_match_its_condition(tiers, ty):
     db, values = tiers[0], ASCENDING[ty]
     db.sql(f"CREATE TABLE typed (k {ty}, n INT, PRIMARY KEY (k, n))")
     db.sql(f"INSERT INTO typed VALUES {', '.join(f'({value}, {n})' for n, value in enumerate(values))}")
@@ -219,7 +219,7 @@ def test_a_rule_takes_the_rows_that_its_condition_finds(tiers, ty):
     db.sql("DROP TABLE typed")
 
 
-def test_tasks_go_with_their_table_and_not_with_its_name(tiers):
+def test_tasks_relocate_with_their_table_after_it_is_renamed(tiers):
     db = tiers[0]
     deploy(db, "n", "function role.tasks.read(tx) return tx.get('renamed', tx.key).rows[1][2] end")
     db.sql("CREATE TABLE n (id INT PRIMARY KEY, v INT) DISTRIBUTED BY (id) IN TIER eu")
@@ -263,7 +263,7 @@ BAD = [
 ]
 
 
-def test_bad_statements_name_the_culprit_and_change_nothing(tiers):
+def test_invalid_tier_statements_name_the_cause_and_change_nothing(tiers):
     db = tiers[0]
     owner, other = user(db, "owner"), user(db, "other")
     db.sql("CREATE TABLE k (id INT PRIMARY KEY, v INT); CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
@@ -286,7 +286,7 @@ def test_bad_statements_name_the_culprit_and_change_nothing(tiers):
         db.sql(text)
 
 
-def test_rows_of_a_rule_go_nowhere_else_when_its_tier_is_down_or_full(workshop):
+def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(workshop):
     cluster = workshop.cluster(1).start()
     db, options = cluster[0], "inside = 'region=eu', can_vote = false"
     (inside,) = add_tier(cluster, "eu", 1, options, failure_domain={"region": "eu"}, memtx_memory=64 * MIB)
@@ -317,7 +317,7 @@ def test_rows_of_a_rule_go_nowhere_else_when_its_tier_is_down_or_full(workshop):
     assert db.sql("SELECT name FROM _pico_tier") == [["default"]]
 
 
-def test_a_cluster_goes_on_without_whole_tiers_that_had_the_majority(workshop):
+def test_a_cluster_recovers_from_losing_whole_tiers_that_held_the_majority(workshop):
     cluster = workshop.cluster(1).start()
     db, lost = cluster[0], add_tier(cluster, "eu", 2) + add_tier(cluster, "idle", 2)
     db.sql(PLAIN)

@@ -1,4 +1,4 @@
-"""The 22 queries of TPC-H, on three replicasets, have PostgreSQL's results."""
+"""The 22 TPC-H queries return the same results on three replicasets as on PostgreSQL."""
 
 import postgres
 import pytest
@@ -18,7 +18,7 @@ def server():
         server.stop()
 
 
-def test_all_queries_have_the_answers_of_postgresql(workshop, server, tmp_path):
+def test_all_queries_return_the_same_results_as_postgresql(workshop, server, tmp_path):
     tpch.generate(tmp_path, SCALE)
     cluster = workshop.cluster(3, memtx_memory=512 << 20).start().wait_balanced()
     connection = server.connect("tpch")

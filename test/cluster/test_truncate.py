@@ -1,4 +1,4 @@
-"""TRUNCATE is all or nothing wherever masters die, and takes no row that was written after it."""
+"""TRUNCATE is atomic even if a master dies, and removes no row written after it."""
 
 import os
 import random
@@ -24,11 +24,11 @@ def fill(instance):
 
 
 def forget_truncation(master):
-    """Leaves the master as one that died between the commit in the catalog and the truncation of its rows."""
+    """Puts the master in the state of a crash between the catalog commit and the truncation of its rows."""
     master.eval("box.space._pico_truncations:delete(box.space.t.id)")
 
 
-def test_rows_written_after_a_truncate_stay(cluster):
+def test_rows_written_after_a_truncate_are_kept(cluster):
     for round_number in range(30):
         asked, other = cluster[round_number % 4], cluster[(round_number + 1) % 4]
         fill(asked)
@@ -38,29 +38,29 @@ def test_rows_written_after_a_truncate_stay(cluster):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_a_master_that_comes_back_makes_up_for_a_truncate_before_it_serves(workshop, engine):
+def test_a_restarted_master_applies_a_missed_truncate_before_it_serves(workshop, engine):
     cluster = workshop.cluster(1).start()
-    only = cluster[0]
-    only.sql(f"CREATE TABLE t (id INT PRIMARY KEY, v INT) USING {engine}")
-    fill(only)
-    only.sql("TRUNCATE t")
-    forget_truncation(only)
-    fill(only)
-    only.kill()
-    only.start()
+    instance = cluster[0]
+    instance.sql(f"CREATE TABLE t (id INT PRIMARY KEY, v INT) USING {engine}")
+    fill(instance)
+    instance.sql("TRUNCATE t")
+    forget_truncation(instance)
+    fill(instance)
+    instance.kill()
+    instance.start()
 
     def first_answer():
-        return only.sql("SELECT count(*) FROM t")
+        return instance.sql("SELECT count(*) FROM t")
 
     assert wait_until(first_answer, "an answer") == [[0]]
-    assert only.call("crud.get", "t", 7)["rows"] == []
-    fill(only)
-    only.kill()
-    only.start()
+    assert instance.call("crud.get", "t", 7)["rows"] == []
+    fill(instance)
+    instance.kill()
+    instance.start()
     assert wait_until(first_answer, "an answer") == [[ROWS]], "it is not done a second time"
 
 
-def test_a_replica_that_becomes_master_makes_up_for_a_truncate_before_it_serves(cluster):
+def test_a_promoted_replica_applies_a_missed_truncate_before_it_serves(cluster):
     _, master, replica, _ = cluster.pick()
     asked = cluster.leader()
     fill(asked)
@@ -68,10 +68,10 @@ def test_a_replica_that_becomes_master_makes_up_for_a_truncate_before_it_serves(
     fill(asked)
     elsewhere = ROWS - master.eval("return box.space.t:count()")[0]
     forget_truncation(master)
-    # What is acknowledged after it says that it is in the log of the replica too, which has more than seen it.
+    # A later acknowledged write proves that the deletion of the mark is in the replica's WAL, not merely applied.
     fill(asked)
     assert replica.eval("return box.space._pico_truncations:count(box.space.t.id)") == [0]
-    # It may have read the mark before, and remember it.
+    # Restart the replica, which may have cached the mark.
     replica.kill()
     replica.start()
     cluster.wait_whole()
@@ -86,7 +86,7 @@ def test_a_replica_that_becomes_master_makes_up_for_a_truncate_before_it_serves(
 
 
 def truncate(connection, outcome):
-    """Keeps the code of the error, or None."""
+    """Runs TRUNCATE and appends its error code, or None, to `outcome`."""
     try:
         connection.call("picodata.sql", ("TRUNCATE t", [], {"timeout": 10}))
         outcome.append(None)
@@ -94,7 +94,7 @@ def truncate(connection, outcome):
         outcome.append(error.args[0])
 
 
-def test_a_truncate_is_all_or_nothing_when_a_master_dies_in_it(cluster):
+def test_a_truncate_is_atomic_when_a_master_dies_during_it(cluster):
     seed = int(os.environ.get("PICODATA_TEST_SEED", random.randrange(1 << 32)))
     print(f"PICODATA_TEST_SEED={seed}")
     rng = random.Random(seed)
@@ -105,7 +105,7 @@ def test_a_truncate_is_all_or_nothing_when_a_master_dies_in_it(cluster):
         outcome = []
         thread = threading.Thread(target=truncate, args=(asked.connect(timeout_s=60), outcome))
         thread.start()
-        # The random time is the point of the test, not a wait for something.
+        # The delay randomizes the time of the crash; it does not wait for anything.
         time.sleep(rng.random() * 0.02)
         master.kill()
         thread.join()
@@ -119,8 +119,8 @@ def test_a_truncate_is_all_or_nothing_when_a_master_dies_in_it(cluster):
 
 
 @pytest.mark.parametrize("where", ["", "DISTRIBUTED GLOBALLY"])
-def test_a_count_beside_a_truncate_or_a_drop_is_of_all_rows_or_none(workshop, where):
-    """It reads for a while, and lets other fibers run meanwhile."""
+def test_a_count_concurrent_with_truncate_or_drop_sees_all_rows_or_none(workshop, where):
+    """The count takes a while and yields to other fibers."""
     instance = workshop.cluster(1, memtx_memory=256 << 20).start()[0]
     rows = 60_000
     for change in ("TRUNCATE TABLE t", "DROP TABLE t"):

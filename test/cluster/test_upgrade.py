@@ -1,7 +1,7 @@
-"""Upgrades: for a while, instances of an older build and of this one are one cluster.
+"""Rolling upgrades, during which instances of an older build and of this one form one cluster.
 
 `make first-build` and `make previous-build` build older releases. Without them, the tests use only processes of this
-build that behave as older ones.
+build that simulate older ones.
 """
 
 import dataclasses
@@ -42,7 +42,7 @@ def old(request):
 
 
 class Client:
-    """Calls through one instance at a time, as a client does that is told which is about to restart."""
+    """Calls through one instance at a time, and is switched to another before that instance restarts."""
 
     def __init__(self, instance, is_strict=True):
         self.lock, self.is_strict = threading.Lock(), is_strict
@@ -57,7 +57,7 @@ class Client:
             return self.connection.call("picodata.sql", (text, list(params)))[0]
 
     def insert_once(self, table, n):
-        """A leader of the first build ends without an answer to those who write global tables through it."""
+        """A leader of the first build may exit without responding to global table writes sent through it."""
         try:
             self.sql(f"INSERT INTO {table} VALUES (?, ?)", n, n)
         except tarantool.error.DatabaseError as error:
@@ -86,9 +86,9 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     clients = [Client(cluster[0], is_strict=old.name != "f16df73") for _ in range(3)]
     writer = Worker(lambda n: clients[0].sql("INSERT INTO t VALUES (?, ?)", n, n))
-    teller = Worker(lambda n: clients[1].insert_once("g", n))
+    global_writer = Worker(lambda n: clients[1].insert_once("g", n))
     reader = Worker(lambda _: clients[2].sql("SELECT count(*), sum(t.v) FROM t JOIN g USING (id)"))
-    workers = [writer, teller, reader]
+    workers = [writer, global_writer, reader]
     for worker in workers:
         worker.start()
     for instance in cluster:
@@ -100,14 +100,14 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
     for instance in cluster:
         wait_until(lambda i=instance: i.status()["format"] == FORMAT, "the new format")
         assert instance.sql("SELECT count(*) FROM t") == [[writer.rounds]]
-        assert instance.sql("SELECT count(*) FROM g") == [[teller.rounds]]
+        assert instance.sql("SELECT count(*) FROM g") == [[global_writer.rounds]]
         wait_until(lambda i=instance: set(builds(i).values()) == {FORMAT}, "all builds to be known")
     cluster[0].sql("ALTER TABLE t ADD COLUMN w INT DEFAULT 7")
     assert cluster[1].sql("SELECT sum(w) FROM t") == [[7 * writer.rounds]]
 
 
 def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
-    """It says so in a sentence, and changes nothing."""
+    """It exits with a clear message and changes no file."""
     cluster = workshop.cluster(2, replication_factor=2, env=old.env).start()
     cluster.wait_in_sync()
     first, second = cluster
@@ -116,7 +116,7 @@ def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
     restart_with(cluster, second, {}, [])
     assert first.status().get("format", 1) == old.format
     assert builds(second) == {"i1": None if old.name == "f16df73" else old.format, "i2": FORMAT}
-    # Down to here the way back is open.
+    # Up to this point a downgrade is still possible.
     restart_with(cluster, second, old.env, [])
     restart_with(cluster, second, {}, [])
     restart_with(cluster, first, {}, [])
@@ -137,7 +137,7 @@ def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
     cluster.wait_on(second, lambda i: i.sql("SELECT id FROM t") == [[1]], "the rows")
 
 
-def test_an_instance_that_is_offline_holds_the_format_back(workshop):
+def test_an_offline_instance_prevents_raising_the_format(workshop):
     cluster = workshop.cluster(3, replication_factor=3, env=BEHAVES_AS_FIRST).start()
     cluster.wait_in_sync()
     away = cluster[2]
@@ -153,7 +153,7 @@ def test_an_instance_that_is_offline_holds_the_format_back(workshop):
     wait_until(lambda: cluster[0].status()["format"] == FORMAT, "the new format")
 
 
-def test_users_wait_until_all_instances_know_them(workshop):
+def test_user_management_needs_all_instances_upgraded(workshop):
     cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "2"}).start()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
@@ -180,23 +180,23 @@ def test_users_wait_until_all_instances_know_them(workshop):
     ]
 
 
-def test_changes_take_effect_together_once_all_instances_can(workshop):
+def test_column_type_changes_need_all_instances_upgraded(workshop):
     cluster = workshop.cluster(1, env={"PICODATA_FORMAT": "3"}).start()
-    only = cluster[0]
+    instance = cluster[0]
     for name in "abc":
-        only.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
-    only.sql("INSERT INTO c VALUES (1, 2)")
-    only.sql("DROP TABLE a, b")
+        instance.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
+    instance.sql("INSERT INTO c VALUES (1, 2)")
+    instance.sql("DROP TABLE a, b")
     with pytest.raises(tarantool.error.DatabaseError, match="upgraded; not yet: i1"):
-        only.sql("ALTER TABLE c ALTER v TYPE TEXT")
-    only.stop()
-    only.env = {}
+        instance.sql("ALTER TABLE c ALTER v TYPE TEXT")
+    instance.stop()
+    instance.env = {}
     cluster.start()
-    only.sql("ALTER TABLE c ALTER v TYPE TEXT")
-    assert only.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]
+    instance.sql("ALTER TABLE c ALTER v TYPE TEXT")
+    assert instance.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]
 
 
-def test_roles_and_tasks_wait_until_all_instances_know_them(workshop):
+def test_roles_and_tasks_need_all_instances_upgraded(workshop):
     cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "4"}).start()
     cluster.wait_in_sync()
     db, code = cluster[0], "function role.tasks.a() return 1 end"
@@ -211,7 +211,7 @@ def test_roles_and_tasks_wait_until_all_instances_know_them(workshop):
     assert [programs.run(db, task)["state"] for task in ("r.a", "p")] == ["done", "done"]
 
 
-def test_weights_are_kept_and_tiers_wait_until_all_instances_know_them(workshop, old):
+def test_weights_survive_an_upgrade_and_tiers_need_all_instances_upgraded(workshop, old):
     cluster = workshop.cluster(3, env=old.env).start()
     db = cluster[0]
     db.call("set_weight", "default_2", 2)

@@ -1,4 +1,4 @@
-"""Users, roles and rights: who may do what is the same on every instance, from the answer on."""
+"""Users, roles and privileges: a change applies on every instance as soon as its statement returns."""
 
 import base64
 import hashlib
@@ -14,7 +14,7 @@ from harness import ROOT, wait_until
 from workers import Worker
 
 ACCESS_DENIED = 20003
-# Tarantool's own, for connections of a user that is gone.
+# Tarantool's own code, for connections of a dropped user.
 NO_SUCH_USER = 45
 PASSWORD = "a good password"
 REVOCATIONS = 1_000
@@ -51,7 +51,7 @@ def shop(cluster):
     return cluster
 
 
-def test_a_new_user_logs_in_everywhere_and_may_do_nothing(shop):
+def test_a_new_user_can_log_in_everywhere_and_has_no_privileges(shop):
     for instance in shop:
         app = login(instance, "app")
         assert sql(app, "SELECT 1") == [[1]]
@@ -93,22 +93,22 @@ def test_a_new_user_logs_in_everywhere_and_may_do_nothing(shop):
                 app.eval(code)
 
 
-def test_rights_hold_everywhere_from_the_answer_on(shop):
+def test_grant_and_revoke_apply_on_every_instance_when_they_return(shop):
     connections = [login(instance, "app") for instance in shop]
     for round_number in range(10):
-        giver = shop[round_number % len(shop)]
-        giver.sql("GRANT SELECT ON visits, rates TO reader")
+        grantor = shop[round_number % len(shop)]
+        grantor.sql("GRANT SELECT ON visits, rates TO reader")
         for app in connections:
             assert sql(app, "SELECT person FROM visits WHERE id = 1") == [["ann"]]
             assert sql(app, "SELECT count(*) FROM visits, rates") == [[2]]
             assert app.call("picodata.crud.get", ("visits", 1))[0]["rows"] == [[1, "ann"]]
-        giver.sql("REVOKE SELECT ON visits, rates FROM reader")
+        grantor.sql("REVOKE SELECT ON visits, rates FROM reader")
         for app in connections:
             refused(app, "SELECT person FROM visits WHERE id = 1")
             refused(app, "SELECT count(*) FROM rates")
 
 
-def test_a_view_shows_what_its_reader_may_not_see(shop):
+def test_a_view_can_be_read_without_privileges_on_its_tables(shop):
     shop[0].sql("CREATE VIEW persons AS SELECT person FROM visits")
     shop[0].sql("GRANT SELECT ON persons TO app")
     app = login(shop[1], "app")
@@ -117,7 +117,7 @@ def test_a_view_shows_what_its_reader_may_not_see(shop):
     shop[0].sql("DROP VIEW persons")
 
 
-def test_what_a_user_makes_is_its_own(shop):
+def test_a_user_owns_the_objects_that_it_creates(shop):
     shop[0].sql("GRANT CREATE ON SCHEMA public TO app")
     app = login(shop[2], "app")
     sql(app, "CREATE TABLE mine (id INT PRIMARY KEY)")
@@ -139,7 +139,7 @@ def test_what_a_user_makes_is_its_own(shop):
         login(shop[0], "other")
 
 
-def test_passwords_change_everywhere_and_are_written_nowhere(shop):
+def test_password_changes_apply_everywhere_and_passwords_are_never_stored(shop):
     admin = shop[0]
     admin.sql("CREATE USER ann PASSWORD 'the first secret'")
     open_connection = login(shop[1], "ann", "the first secret")
@@ -165,20 +165,20 @@ def test_passwords_change_everywhere_and_are_written_nowhere(shop):
             assert b"the first secret" not in content and b"the third secret" not in content, file
 
 
-def test_the_prompt_makes_the_verifier_of_rfc_5802(shop):
-    """Of the prepared password, and also for the one salt in sixteen that has a zero byte."""
+def test_the_prompt_computes_the_rfc_5802_verifier(shop):
+    """The password is normalized with SASLprep; the loop also covers the one salt in sixteen with a zero byte."""
     for _ in range(300):
-        made = shop[0].eval("return require('picodata.password').verifier(...)", "gru\u0308ne Wiese")[0]
-        salt, stored = map(base64.b64decode, re.search(r"4096:([^$]+)\$([^:]+):", made).groups())
+        verifier = shop[0].eval("return require('picodata.password').verifier(...)", "gru\u0308ne Wiese")[0]
+        salt, stored = map(base64.b64decode, re.search(r"4096:([^$]+)\$([^:]+):", verifier).groups())
         salted = hashlib.pbkdf2_hmac("sha256", "gr\u00fcne Wiese".encode(), salt, 4096)
         assert hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest() == stored
         if 0 in salt[:-1]:
             break
-    shop[0].sql("CREATE USER prompted PASSWORD ?", made)
+    shop[0].sql("CREATE USER prompted PASSWORD ?", verifier)
     assert sql(login(shop[0], "prompted", "gru\u0308ne Wiese"), "SELECT 1") == [[1]]
 
 
-def test_users_made_by_hand_stay_until_they_are_adopted(shop):
+def test_local_tarantool_users_keep_working_until_create_user_adopts_them(shop):
     masters = [instance for instance in shop if instance.eval("return not box.info.ro")[0]]
     for master in masters:
         master.eval("box.schema.user.create('old', {password = 'made by hand'})")
@@ -190,7 +190,7 @@ def test_users_made_by_hand_stay_until_they_are_adopted(shop):
         refused(login(instance, "old"), "SELECT count(*) FROM visits")
 
 
-def test_users_outlive_a_change_of_master_and_a_restart(shop):
+def test_users_survive_a_change_of_master_and_a_restart(shop):
     admin = shop[0]
     admin.sql("CREATE USER keeper PASSWORD ?", PASSWORD)
     admin.sql("GRANT pg_read_all_data TO keeper")
@@ -201,7 +201,7 @@ def test_users_outlive_a_change_of_master_and_a_restart(shop):
         wait_until(lambda one=instance: sql(login(one, "keeper"), "SELECT count(*) FROM visits") == [[2]], "the user")
 
 
-# What the manuals of tools tell an administrator to run, with names filled in.
+# The statements that the manuals of these tools tell an administrator to run, with names filled in.
 MANUALS = {
     "Grafana": [
         "CREATE USER grafanareader WITH PASSWORD 'a password'",
@@ -228,7 +228,7 @@ MANUALS = {
 
 
 @pytest.mark.parametrize("tool", MANUALS)
-def test_the_statements_of_manuals_work(shop, tool):
+def test_setup_statements_from_tool_manuals_work(shop, tool):
     for text in MANUALS[tool]:
         shop[0].sql(text)
     user = re.search(r"(?:USER|ROLE) (\w+)", MANUALS[tool][0])[1]
@@ -238,17 +238,17 @@ def test_the_statements_of_manuals_work(shop, tool):
 
 
 def functions():
-    """Every function for users with what it asks of its caller, as the module lists them."""
+    """Returns each public function with its access check, as listed in the module's source."""
     text = (ROOT / "src/module/src/functions.rs").read_text()
     found = re.findall(r'\("picodata\.([\w.]+)", [\w:]+, access::(\w+)\)', text)
     assert len(found) > 30
     return [pair for pair in found if pair[0] != "start"]
 
 
-# Arguments that a function refuses only after it has looked at who calls.
+# Arguments that a function rejects only after it has authorized the caller.
 ARGUMENTS = {"crud.cut_rows": (), "help": (), "options": ()}
 TABLE_FIRST = ("matrix", [1])
-# What would change something: only who may not gets so far.
+# Arguments that would change something, so they are used only for callers that must be denied.
 CHANGES = {
     "create_table": ({"name": "new", "columns": [["id", "int"]], "primary_key": ["id"]},),
     "drop_table": ("matrix",),
@@ -256,8 +256,8 @@ CHANGES = {
 }
 
 
-def test_every_function_looks_at_its_caller(shop):
-    """Nothing is changed here: whoever may call a function calls it with arguments that it refuses."""
+def test_every_function_authorizes_its_caller(shop):
+    """Nothing is changed here: allowed callers pass arguments that the function rejects."""
     admin = shop[0]
     admin.sql("CREATE TABLE matrix (id INT PRIMARY KEY)")
     grants = {"stranger": [], "operator": ["GRANT pico_operator TO operator"], "boss": ["GRANT admin TO boss"]}
@@ -270,44 +270,44 @@ def test_every_function_looks_at_its_caller(shop):
     may["admin"] = {"boss", "member"}
     for user, instance in itertools.product(grants, shop):
         connection = login(instance, user)
-        for function, asks in functions():
-            if asks == "by_names" and function.startswith(("role.", "task.")):
+        for function, check in functions():
+            if check == "by_names" and function.startswith(("role.", "task.")):
                 # They name no table; test_rights_matrix.py gives them a role, tasks and tokens.
                 continue
             if function == "sql":
                 args = ("SELECT * FROM matrix",)
-            elif function in CHANGES and user not in may[asks]:
+            elif function in CHANGES and user not in may[check]:
                 args = CHANGES[function]
-            elif asks == "by_names":
+            elif check == "by_names":
                 args = TABLE_FIRST
             else:
                 args = ARGUMENTS.get(function, ())
-            if function in ("backup", "recover") and user in may[asks]:
+            if function in ("backup", "recover") and user in may[check]:
                 continue
             try:
                 connection.call(f"picodata.{function}", args)
                 code = None
             except tarantool.error.DatabaseError as error:
                 code = error.args[0]
-            assert (code != ACCESS_DENIED) == (user in may[asks]), (user, instance.name, function, code)
+            assert (code != ACCESS_DENIED) == (user in may[check]), (user, instance.name, function, code)
 
 
 @pytest.mark.skipif(network.why_not() is not None, reason=str(network.why_not()))
-def test_no_success_begins_after_a_revocation(workshop):
-    """Also through an instance that is cut off from the Raft leader, and reaches the masters."""
+def test_no_call_that_starts_after_a_revoke_succeeds(workshop):
+    """Also through an instance that is partitioned from the Raft leader but can reach the masters."""
     net = network.Network(5)
     try:
         cluster = workshop.cluster(5, replication_factor=1, network=net).start().wait_balanced()
         leader = cluster.leader()
-        lone = next(instance for instance in cluster if instance is not leader)
+        partitioned = next(instance for instance in cluster if instance is not leader)
         leader.sql("CREATE TABLE t (id INT PRIMARY KEY)")
         leader.sql("INSERT INTO t SELECT * FROM generate_series(1, 100)")
         leader.sql("CREATE USER app PASSWORD ?", PASSWORD)
-        # A row of another master than the leader and the one that is cut off.
+        # A row whose master is neither the leader nor the partitioned instance.
         hosts = {instance: host for host, instance in enumerate(cluster)}
-        other = next(instance for instance in cluster if instance not in (leader, lone))
+        other = next(instance for instance in cluster if instance not in (leader, partitioned))
         key = other.eval("return box.space.t:select({}, {limit = 1})[1][2]")[0]
-        # When the last call began that succeeded, and that was refused, on each instance.
+        # The start time of the last successful call, and of the last refused call, on each instance.
         successes, refusals = dict.fromkeys(cluster, 0), dict.fromkeys(cluster, 0)
 
         def reading(instance):
@@ -328,7 +328,7 @@ def test_no_success_begins_after_a_revocation(workshop):
             reader.start()
         for number in range(REVOCATIONS):
             if number == 10:
-                net.part([hosts[lone]], [hosts[leader]])
+                net.part([hosts[partitioned]], [hosts[leader]])
             leader.sql("GRANT SELECT ON t TO app")
             granted = time.monotonic()
             wait_until(lambda since=granted: min(successes.values()) > since, "successes")

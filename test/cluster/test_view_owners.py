@@ -1,11 +1,11 @@
-"""A view reads with the rights of its owner, whoever reads the view."""
+"""A view reads its tables with its owner's privileges, whoever queries it."""
 
 import pytest
 import tarantool
 from test_users import ACCESS_DENIED, PASSWORD, login, refused, sql
 
 
-def test_an_administrator_does_not_lend_its_rights_to_the_owner_of_a_view(cluster):
+def test_a_view_does_not_use_the_privileges_of_an_admin_who_reads_it(cluster):
     admin = cluster[0]
     admin.sql("CREATE TABLE wages (id INT PRIMARY KEY, wage INT)")
     admin.sql("INSERT INTO wages VALUES (1, 100)")

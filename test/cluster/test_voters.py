@@ -1,4 +1,4 @@
-"""One, three or five instances vote in Raft, in as many failure domains as there are; the others learn."""
+"""One, three or five instances vote in Raft, spread over the failure domains; the others are learners."""
 
 import pytest
 from harness import wait_until
@@ -9,7 +9,7 @@ def voters(instance):
 
 
 def wait_voters(cluster, condition, what):
-    """Waits until all running instances name the same voters, and these meet the condition; returns them."""
+    """Waits until all running instances report the same voters and these meet the condition. Returns them."""
 
     def agreed():
         first, *others = [voters(instance) for instance in cluster.running()]
@@ -20,7 +20,7 @@ def wait_voters(cluster, condition, what):
 
 @pytest.fixture(scope="module")
 def grown(shared_workshop):
-    """A cluster that has grown from one instance to six, and how many voted at each size."""
+    """A cluster grown from one instance to six, with the number of voters checked at each size."""
     cluster = shared_workshop.cluster(1).start()
     counts = []
     for wanted in (1, 1, 3, 3, 5, 5):
@@ -31,7 +31,7 @@ def grown(shared_workshop):
     return cluster
 
 
-def test_one_three_or_five_vote(grown):
+def test_the_number_of_voters_is_one_three_or_five(grown):
     leader = grown.leader()
     voting = voters(leader)
     assert len(voting) == 5 and leader.name in voting
@@ -41,7 +41,7 @@ def test_one_three_or_five_vote(grown):
     wait_until(lambda: learner.sql("SELECT count(*) FROM g") == [[1]], "a learner to learn")
 
 
-def test_a_dead_voter_s_place_is_taken_and_stays_taken(grown):
+def test_a_learner_permanently_replaces_a_dead_voter(grown):
     leader = grown.leader()
     voting = voters(leader)
     spare = next(i for i in grown if i.name not in voting)
@@ -52,7 +52,7 @@ def test_a_dead_voter_s_place_is_taken_and_stays_taken(grown):
     victim.start()
     grown.wait_whole()
     wait_voters(grown, lambda v: v == wanted, "the one that is back to learn")
-    # The next that dies may be the leader: the voters elect another, and the learner takes the free place.
+    # The leader can be replaced too: the voters elect another one, and the learner becomes a voter.
     leader = grown.leader()
     leader.kill()
     wanted = wanted - {leader.name} | {victim.name}
@@ -61,7 +61,7 @@ def test_a_dead_voter_s_place_is_taken_and_stays_taken(grown):
     grown.wait_whole()
 
 
-def test_voters_stand_in_different_failure_domains(workshop):
+def test_voters_are_spread_over_failure_domains(workshop):
     cluster = workshop.cluster(5)
     zones = dict(zip([i.name for i in cluster], "aaabc", strict=True))
     for instance in cluster:

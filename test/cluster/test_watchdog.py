@@ -1,4 +1,4 @@
-"""The guards that roles and Lua procedures share: the watchdog, globals of their own, and the limit on memory."""
+"""Protections shared by roles and Lua procedures: the watchdog, private globals, and the memory limit."""
 
 import json
 import signal
@@ -44,7 +44,7 @@ def test_a_fiber_of_a_procedure_is_interrupted(db):
 
 
 @pytest.mark.parametrize("end", ["DROP PROCEDURE keeper", "CREATE OR REPLACE PROCEDURE keeper() LANGUAGE lua AS ''"])
-def test_fibers_end_with_their_procedure_but_not_before_its_calls(db, end):
+def test_a_procedures_fibers_stop_when_it_is_dropped_but_only_after_its_running_calls(db, end):
     body = """outside.gate = fiber.channel()
     outside.kept = fiber.new(function() while true do pcall(fiber.sleep, 100) end end)
     return outside.gate:get()"""
@@ -61,7 +61,7 @@ def test_fibers_end_with_their_procedure_but_not_before_its_calls(db, end):
 
 
 @pytest.mark.parametrize("wait", ["fiber.yield()", "picodata.crud.replace('t', {1})"])
-def test_procedures_that_wake_together_take_turns(db, wait):
+def test_procedures_that_wake_together_run_in_separate_event_loop_turns(db, wait):
     # Together they need 2 s after each wait. Had they run in one turn of the loop, they would have been interrupted.
     body = f"""local now = require('clock').monotonic
     outside.waiting = (outside.waiting or 0) + 1
@@ -83,7 +83,7 @@ def test_procedures_that_wake_together_take_turns(db, wait):
 
 
 @pytest.mark.parametrize("handler", ["function() fiber.sleep(1000) end", "function() while true do end end"])
-def test_an_error_handler_does_not_blind_the_watchdog(db, handler):
+def test_an_xpcall_handler_cannot_evade_the_watchdog(db, handler):
     body = f"xpcall(function() while true do end end, {handler})"
     deploy(db, "handled", f"function role.functions.f() {body} end", options={"draft": True})
     procedure(db, "handled", body)
@@ -92,9 +92,9 @@ def test_an_error_handler_does_not_blind_the_watchdog(db, handler):
         refusal("LIMIT_EXCEEDED", db.sql, "CALL handled()")
 
 
-def test_the_modules_own_lua_cleans_up_after_an_interrupted_program(db, tmp_path):
+def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path):
     deploy(db, "saver", "function role.functions.save(to) picodata.backup(to) end")
-    # The backup has taken hold of the files when it makes its snapshot, and waits there until it is cancelled.
+    # The backup has already pinned the files when it calls box.snapshot, where it waits until it is cancelled.
     db.eval("""rawset(_G, 'snapshot', box.snapshot)
         rawset(box, 'snapshot', function()
             rawset(_G, 'saving', require('fiber').self()) require('fiber').sleep(1000)
@@ -107,7 +107,7 @@ def test_the_modules_own_lua_cleans_up_after_an_interrupted_program(db, tmp_path
     assert not any(checkpoint["references"] for checkpoint in db.eval("return box.info.gc().checkpoints")[0])
 
 
-def test_an_answer_is_encoded_under_the_watchdog_and_in_slices(db):
+def test_a_result_is_encoded_under_the_watchdog_and_in_slices(db):
     procedure(db, "endless", "return setmetatable({}, {__serialize = function() while true do end end})")
     refusal("LIMIT_EXCEEDED", db.sql, "CALL endless()")
     body = """local rows = {}
@@ -125,7 +125,7 @@ def test_an_answer_is_encoded_under_the_watchdog_and_in_slices(db):
 
 @pytest.fixture
 def small(workshop):
-    """An instance with little memory for Lua, and a role that holds none of it."""
+    """An instance with a low Lua memory limit, and a role that uses almost none of it."""
     db = workshop.cluster(1).start()[0]
     db.call("set_setting", "lua_memory_max_mb", 48)
     db.call("set_setting", "lua_busy_max_ms", 10_000)
@@ -133,7 +133,7 @@ def small(workshop):
     return db
 
 
-def test_a_procedure_that_takes_too_much_memory_is_reset_and_no_role(small):
+def test_a_procedure_above_the_memory_limit_is_reset_without_reloading_roles(small):
     grow = "local kept = {} for n = 1, 1000 do kept[n] = ('x'):rep(2e6) .. n outside.held = n fiber.yield() end"
     procedure(small, "growing", grow)
     assert "lua_memory_max_mb" in refusal("LIMIT_EXCEEDED", small.sql, "CALL growing()")
@@ -159,7 +159,8 @@ def test_only_the_role_that_holds_the_memory_is_reloaded_and_freed(small):
 
 
 def test_signals_and_limits_of_newer_tarantools_are_respected(workshop, monkeypatch):
-    # Those versions have a limit on a fiber's slice, and a handler for SIGURG. This one exits with the signal's number.
+    # Those versions limit a fiber's slice and have a SIGURG handler. The handler here exits with the signal's
+    number.
     before = """local ffi, fiber = require('ffi'), require('fiber')
     ffi.cdef('void *signal(int, void *); void _exit(int);')
     ffi.C.signal(23, ffi.cast('void *', ffi.C._exit))

@@ -1,7 +1,8 @@
-"""Measures and writes a table: `python -m bench --out FILE`.
+"""Runs the benchmarks and writes a report: `python -m bench --out FILE`.
 
-It starts clusters as the tests do, drives them with the load generator of test/bench, and reads the CPU time of each
-process from /proc. CPU microseconds an operation count: they stay on a shared machine, where rates wander.
+It starts clusters as the tests do, drives them with the load generator in test/bench, and reads each process's CPU
+time from /proc. CPU microseconds per operation are the main figure: on a shared machine they are stable, and rates
+are not.
 """
 
 import argparse
@@ -76,7 +77,8 @@ def generator():
 
 
 class Cpu:
-    """CPU microseconds of processes since it was made: of all threads, and of the tx thread."""
+    """Measures the CPU microseconds that processes use from its creation on, for all threads and for the tx
+    thread."""
 
     def __init__(self, instances):
         self.instances = instances
@@ -98,7 +100,8 @@ def load(instance, operation, **settings):
 
 
 def load_calls(instance, function, *arguments, **settings):
-    """Calls of a function below `picodata`; each has another number where the arguments have `KEY`."""
+    """Generates load on a function under `picodata`. `KEY` in the arguments is replaced by a new number in each
+    call."""
     pieces = msgpack.packb(arguments).split(msgpack.packb(KEY))
     return load(
         instance, "call", function=f"picodata.{function}", arguments=",".join(p.hex() for p in pieces), **settings
@@ -126,14 +129,14 @@ class Pinger:
         return max(w["max_us"] for w in self.waits) / 1000
 
 
-def let_guest_in(cluster):
-    """The load generator logs in as guest; only a benchmark would do this."""
+def grant_guest_access(cluster):
+    """Grants everything to `guest`, which the load generator logs in as. For benchmarks only."""
     for instance in cluster:
         instance.eval("box.schema.user.grant('guest', 'super', nil, nil, {if_not_exists = true})")
 
 
 def make_router(cluster):
-    """Takes all buckets from the last instance, and returns it and the others."""
+    """Moves all buckets off the last instance. Returns that instance and the others."""
     *storages, router = cluster
     mine = next(i["replicaset"] for i in router.status()["instances"] if i["name"] == router.name)
     router.call("set_weight", mine, 0)
@@ -148,7 +151,7 @@ def make_router(cluster):
 def measure_operations(folder, seconds):
     cluster = Cluster(folder, 3, memtx_memory=1 << 30).start()
     try:
-        let_guest_in(cluster)
+        grant_guest_access(cluster)
         router, storages = make_router(cluster)
         router.sql("CREATE TABLE kv (id BIGINT PRIMARY KEY, value TEXT)")
         make_raw = """
@@ -197,7 +200,7 @@ def measure_queries(folder):
     postgresql = time_on_postgresql()
     cluster = Cluster(folder, 3, memtx_memory=2 << 30).start()
     try:
-        let_guest_in(cluster)
+        grant_guest_access(cluster)
         router, storages = make_router(cluster)
         load_big(router)
         rows = []
@@ -208,7 +211,7 @@ def measure_queries(folder):
                 median_ms, theirs_ms = median_ms_of(router, text, QUERY_RUNS), postgresql[text]
                 all_us, tx_us = cpu.per(QUERY_RUNS)
             gap_ms = pinger.longest_ms()
-            with Neighbours():
+            with BusyProcesses():
                 slowed = median_ms_of(router, text, NEIGHBOUR_RUNS) / median_ms
             figures = (median_ms, theirs_ms, median_ms / theirs_ms, all_us / 1000, tx_us / 1000, gap_ms, slowed)
             rows.append((text, len(answer), *figures))
@@ -231,8 +234,8 @@ def median_ms_of(instance, text, runs):
     return statistics.median(times_ms)
 
 
-class Neighbours:
-    """One process a processor that never rests and has nothing to do with the cluster."""
+class BusyProcesses:
+    """Runs one unrelated busy-looping process per CPU during a `with` block."""
 
     def __enter__(self):
         self.processes = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(os.cpu_count())]
@@ -244,7 +247,7 @@ class Neighbours:
 
 
 def time_on_postgresql():
-    """The median milliseconds of the same queries on Debian's PostgreSQL as it is installed."""
+    """Returns each query's median milliseconds on Debian's PostgreSQL with its default configuration."""
     server = postgres.Server().start()
     try:
         connection = server.connect("bench")
@@ -293,15 +296,15 @@ def measure_cluster(folder):
 
 
 def measure_replication(folder, seconds):
-    """Writes to one master: each in its replica's log before it is answered, or in its own alone; in turns.
+    """Measures writes to one master, alternating between `replicated` and `local` durability.
 
-    Also at which rate they arrive at the replica, which may be behind when the last one is answered.
+    Also measures the rate at which they reach the replica, which may still lag when the last write is acknowledged.
     """
     cluster = Cluster(folder, 2, replication_factor=2, memtx_memory=1 << 30).start()
     try:
         master = cluster.master_of(cluster[0].status()["replicasets"][0]["name"])
         replica = next(i for i in cluster if i is not master)
-        let_guest_in([master])
+        grant_guest_access([master])
         for durability in DURABILITIES:
             master.sql(
                 f"CREATE TABLE {durability} (id BIGINT PRIMARY KEY, value TEXT) WITH (durability = {durability})"
@@ -336,10 +339,10 @@ def measure_replication(folder, seconds):
 
 
 def measure_sharing(folder, seconds):
-    """Gets through an instance that runs long queries meanwhile, and through the same one at rest. In turns."""
+    """Measures gets through an instance, alternately idle and running long queries."""
     cluster = Cluster(folder, 3, memtx_memory=2 << 30).start()
     try:
-        let_guest_in(cluster)
+        grant_guest_access(cluster)
         router, _ = make_router(cluster)
         load_big(router)
         router.sql("CREATE TABLE kv (id BIGINT PRIMARY KEY, value TEXT)")
@@ -348,7 +351,7 @@ def measure_sharing(folder, seconds):
         for _ in range(SHARING_TURNS):
             for (in_flight, what), results in rows.items():
                 words = {"in_flight": in_flight, "milliseconds": int(seconds * 1000), "keys": KEYS}
-                with Repeated(router, LONG_QUERIES.get(what)):
+                with QueryLoop(router, LONG_QUERIES.get(what)):
                     results.append(load(router, "get", **words))
         measured = []
         for (in_flight, what), results in rows.items():
@@ -362,8 +365,8 @@ def measure_sharing(folder, seconds):
         cluster.kill()
 
 
-class Repeated:
-    """Runs a query again and again while a block runs; nothing without a query."""
+class QueryLoop:
+    """Runs a query in a loop during a `with` block; does nothing if the query is None."""
 
     def __init__(self, instance, text):
         self.text, self.is_over, self.count = text, threading.Event(), 0
@@ -447,7 +450,7 @@ def report(where, operations, queries, cluster, replication, sharing):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--out", type=pathlib.Path, required=True, help="the file to write")
-    parser.add_argument("--seconds", type=float, default=4, help="for each operation and depth")
+    parser.add_argument("--seconds", type=float, default=4, help="duration for each operation and concurrency")
     parser.add_argument("--only", choices=["operations", "queries", "cluster", "replication", "sharing"])
     args = parser.parse_args()
     where = machine()

@@ -1,7 +1,7 @@
-"""Measures users, rights and procedures, and prints a table: `python -m bench_access`; with `many` only the last part.
+"""Benchmarks users, privileges and procedures: `python -m bench_access`; `many` runs only the last part.
 
-Four instances in two replicasets, as the tests start them. Times are from question to answer. CPU microseconds are
-those of all instances for one operation, from /proc, in alternating turns.
+Uses four instances in two replicasets, as the tests do. Times are from request to response. CPU microseconds are per
+operation, summed over all instances, read from /proc in alternating runs.
 """
 
 import concurrent.futures
@@ -59,7 +59,7 @@ def changes(first):
 
 
 def paired(cluster, pairs):
-    """CPU of the second of two ways against the first, a ratio for each turn."""
+    """Runs two variants alternately, and reports their CPU cost and the median ratio of the second to the first."""
     costs = {name: [] for name in pairs}
     for _ in range(TURNS):
         for name, run in pairs.items():
@@ -146,7 +146,7 @@ def measure_conversion(cluster):
 
 
 def restart_s(cluster, instance):
-    """How long an instance takes until it is whole again."""
+    """Restarts an instance and returns the seconds until the cluster is fully online again."""
     instance.stop()
     started = time.monotonic()
     instance.start()
@@ -160,7 +160,7 @@ def memory_mb(instance):
 
 
 def measure_many(cluster):
-    """The same with as many roles, rights and procedures as a cluster may have."""
+    """Measures grants and restarts with the maximum number of roles, privileges and procedures."""
     admin, other = cluster[0], cluster[3]
     before = restart_s(cluster, other), memory_mb(other)
     for number in range(ROLES):
@@ -173,7 +173,7 @@ def measure_many(cluster):
         admin.sql(f"GRANT SELECT ON {tables} TO {roles}")
     grants = [f"GRANT INSERT ON m0 TO many{number}" for number in range(20)]
     print(f"GRANT beside {ROLES * GRANTS_EACH} others: {times_ms(admin, grants)}", flush=True)
-    # More than the log holds before it is compacted.
+    # Enough data to make the Raft log compact.
     with Pinger(cluster) as pinger:
         for number in range(PROCEDURES):
             body = f"SELECT {number} -- {'x' * PROCEDURE_BYTES}"

@@ -1,6 +1,6 @@
 -- The writer of bench_moves.py: `tarantool bench_moves.lua ADDRESS FUNCTION ROW_BYTES TENANT...`.
--- Puts 1,000 new rows a second, up to 256 at a time, until its input ends. Then it prints for each when it
--- was sent, how long it took, its tenant, and whether it succeeded.
+-- Writes 1,000 new rows per second, up to 256 at a time, until its input ends. Then prints each write's start time,
+-- duration, tenant, and whether it succeeded.
 
 local clock = require('clock')
 local fiber = require('fiber')

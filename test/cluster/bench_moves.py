@@ -1,7 +1,7 @@
-"""Measures moves of buckets under 1,000 puts a second: `python -m bench_moves [CASE...]`, by their numbers.
+"""Benchmarks bucket moves under 1,000 puts per second: `python -m bench_moves [CASE_NUMBER...]`.
 
-With TARANTOOL_VSHARD, the folder of a checkout of tarantool/vshard, that runs in turns with picodata. Both route in the
-first master. vshard has 15 senders, with which it is fastest, and its writes do not wait for replicas.
+If TARANTOOL_VSHARD names a checkout of tarantool/vshard, vshard runs alternately with picodata. Both use the first
+master as the router. vshard has 15 senders, its fastest setting, and its writes do not wait for replicas.
 """
 
 import collections
@@ -81,7 +81,7 @@ class Picodata:
             self.router.call("set_weight", f"default_{number}", weight)
 
     def move(self):
-        """Returns when the buckets have their new owners."""
+        """Sets the new weights and waits until the buckets have their new owners."""
         self.weigh(self.case.after)
         share = self.case.buckets * 0.97 / sum(self.case.after)
 
@@ -151,7 +151,8 @@ class Vshard:
 
 
 def measure(system, cluster, case):
-    """Seconds until the buckets have moved; CPU and the longest waits count until the old copies are deleted too."""
+    """Measures the time until the buckets have moved. CPU time and longest waits also cover deleting the old
+    copies."""
     db = system(cluster, case)
     tenants = [next(n for n in range(99) if db.bucket_of(n) == bucket) for bucket in (2, 1) if case.buckets == 2]
     db.router.eval(FILL.replace("PUT_MANY", db.PUT_MANY), ROWS, case.row_bytes, *tenants[:1])

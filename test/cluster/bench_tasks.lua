@@ -8,7 +8,7 @@ local connection, count = require('net.box').connect(arg[1]), tonumber(arg[3])
 local IN_FLIGHT, CALLS_PER_S = 128, 5000
 local kinds = {}
 
---- Seconds for `count` steps.
+--- Runs `step` `count` times from concurrent fibers and returns the elapsed seconds.
 local function timed(step)
     local left, ends, began = count, fiber.channel(IN_FLIGHT), clock.monotonic()
     for _ = 1, IN_FLIGHT do
@@ -36,7 +36,7 @@ function kinds.peer_workers()
     return timed(function() connection:call('finish', {connection:call('take')}) end)
 end
 
---- Waits for tasks that never come, until it is ended.
+--- Holds `count` claims open on an empty queue until the process is killed.
 function kinds.idle()
     local calls = {}
     for i = 1, count do
@@ -48,7 +48,7 @@ function kinds.idle()
     return calls[count]:wait_result()
 end
 
---- Calls at a steady rate, however long the answers take.
+--- Calls at a fixed rate, regardless of response times.
 function kinds.steady()
     local began, took, errors, ends = clock.monotonic(), {}, 0, fiber.channel(count)
     for i = 1, count do

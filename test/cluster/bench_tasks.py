@@ -1,6 +1,6 @@
-"""Measures roles and tasks, and prints tables: `python -m bench_tasks [PART...]`.
+"""Benchmarks roles and tasks, and prints tables: `python -m bench_tasks [PART...]`.
 
-With TARANTOOL_QUEUE, the folder of a checkout of tarantool/queue, its `fifottl` runs in turns with them.
+If TARANTOOL_QUEUE names a checkout of tarantool/queue, its `fifottl` runs alternately for comparison.
 """
 
 import collections
@@ -91,7 +91,7 @@ def fill(db, count, task="bench.add", **options):
 
 
 def drain(db, keys):
-    """Runs what waits, up to a last task on each of these keys."""
+    """Resumes the queue and waits for a final low-priority task on each of these keys."""
     last = [submit(db, "bench.add", key, priority=-1) for key in keys]
     db.call("task.resume", "default")
     for task in last:
@@ -149,7 +149,7 @@ def two_replicasets(folder):
 
 
 def backlog(folder):
-    """The tasks that wait have the lowest priority, in the same queue and for the same handler."""
+    """Measures the cost of a backlog of lowest-priority tasks with the same queue and handler."""
 
     def cost_us(db):
         tx_ns = pathlib.Path(f"/proc/{db.process.pid}/schedstat")

@@ -1,9 +1,9 @@
-"""Times the 22 queries of TPC-H: `python -m bench_tpch --scale 1 --out FILE`.
+"""Times the 22 TPC-H queries: `python -m bench_tpch --scale 1 --out FILE`.
 
-On two replicasets of one instance each and on Debian's PostgreSQL as it is installed, both with the same three indexes
-on foreign keys (PostgreSQL takes hours for some of them without), and on DuckDB, one after the other. Results are
-compared too. The last line of the report has the first time that each query was asked: no query has read the tables
-whole before the first of them, and later ones find what those before them left in caches.
+It runs them in turn on two replicasets of one instance, on Debian's PostgreSQL with its default configuration, and
+on DuckDB, and compares the results. picodata and PostgreSQL have the same three indexes on foreign keys, without
+which PostgreSQL takes hours for some queries. The last line of the report sums each query's first run: the first
+query starts with cold caches, and later ones benefit from what earlier ones cached.
 """
 
 import argparse
@@ -26,32 +26,32 @@ RUNS = 3
 TIMEOUT_S = 600
 
 
-def timed(ask, runs):
-    """The result, the median milliseconds of this many runs after a first that fills caches, and those of the first."""
+def timed(execute, runs):
+    """Returns the result, the median milliseconds of `runs` runs after a warm-up run, and the warm-up's time."""
     times = []
     for _ in range(1 + runs):
         started = time.monotonic()
-        answer = ask()
+        answer = execute()
         times.append((time.monotonic() - started) * 1000)
     return answer, statistics.median(times[1:]), times[0]
 
 
-def ours(folder, data, scale, queries, runs):
+def measure_picodata(folder, data, scale, queries, runs):
     memory = int((0.4 + 2.0 * scale) * (1 << 30))
     cluster = Cluster(folder, 2, memtx_memory=memory).start().wait_balanced()
     try:
         cluster[0].call("set_setting", "sql_memory_max_mb", 4096)
-        # An index on millions of rows takes longer than the default allows where both instances share two processors.
+        # With two instances on two CPUs, indexing millions of rows takes longer than the default timeout.
         cluster[0].call("set_setting", "schema_timeout_s", TIMEOUT_S)
         started = time.monotonic()
         counts = tpch.load(cluster, data)
         print(f"loaded {sum(counts.values())} rows in {time.monotonic() - started:.0f} s", flush=True)
         connection = cluster[0].connect(timeout_s=TIMEOUT_S)
 
-        def ask(text):
+        def execute(text):
             return connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]["rows"]
 
-        results = measure("picodata", queries, ask, runs)
+        results = measure("picodata", queries, execute, runs)
         kept = sum(instance["columnar_bytes"] for instance in cluster[0].call("queries")["instances"])
         print(f"picodata keeps {kept >> 20} MiB of columns", flush=True)
         return results
@@ -59,18 +59,18 @@ def ours(folder, data, scale, queries, runs):
         cluster.kill()
 
 
-def measure(name, queries, ask, runs):
+def measure(name, queries, execute, runs):
     results = {}
     for number, text in queries.items():
         try:
-            results[number] = timed(lambda text=text: ask(text), runs)
+            results[number] = timed(lambda text=text: execute(text), runs)
         except tarantool.error.DatabaseError as error:
             results[number] = (str(error), math.nan, math.nan)
         print(f"{name} q{number:02} {results[number][1]:9.1f} ms", flush=True)
     return results
 
 
-def theirs(data, queries, runs):
+def measure_postgresql(data, queries, runs):
     server = postgres.Server()
     try:
         connection = server.start().connect("tpch")
@@ -110,25 +110,25 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--scale", type=float, default=1)
     parser.add_argument("--runs", type=int, default=RUNS)
-    parser.add_argument("--queries", help="numbers with commas; all without")
+    parser.add_argument("--queries", help="comma-separated query numbers; all by default")
     parser.add_argument("--out", type=pathlib.Path, required=True, help="the file to write")
-    given = parser.parse_args()
-    where, queries = machine(), tpch.queries(given.scale)
-    if given.queries:
-        queries = {number: queries[number] for number in map(int, given.queries.split(","))}
+    args = parser.parse_args()
+    where, queries = machine(), tpch.queries(args.scale)
+    if args.queries:
+        queries = {number: queries[number] for number in map(int, args.queries.split(","))}
     folder = tempfile.mkdtemp(prefix="picodata-tpch-")
     try:
         data = os.path.join(folder, "data")
-        tpch.generate(data, given.scale)
+        tpch.generate(data, args.scale)
         results = {
-            "picodata": ours(os.path.join(folder, "cluster"), data, given.scale, queries, given.runs),
-            "postgresql": theirs(data, queries, given.runs),
-            "duckdb": duckdb(data, queries, given.runs),
+            "picodata": measure_picodata(os.path.join(folder, "cluster"), data, args.scale, queries, args.runs),
+            "postgresql": measure_postgresql(data, queries, args.runs),
+            "duckdb": duckdb(data, queries, args.runs),
         }
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    text = report(where, given.scale, results)
-    given.out.write_text(text)
+    text = report(where, args.scale, results)
+    args.out.write_text(text)
     print(text)
 
 

@@ -1,22 +1,22 @@
-"""Faults under load: clients write through any instance while instances die, stop, are cut off, lose their
-folders and start on old copies; then what they saw is judged.
+"""Faults under load: clients write through any instance while instances crash, stop, are partitioned, lose their
+folders and restart from old copies. Afterwards the clients' observations are checked.
 
-Three kinds of data, each a promise of its own:
+Three kinds of data, each with its own guarantee:
 - registers: every history of one key must be linearizable;
-- a set: what was acknowledged is there at the end, and what was never sent is not; every count of it lies between
-  the two;
-- accounts: transfers inside one bucket keep the sum, whenever it is read.
+- a set: at the end it has every acknowledged key and no key that was never sent; every count lies between
+  those two bounds;
+- accounts: transfers inside one bucket keep the sum constant in every read.
 
 While an instance stops on SIGTERM, clients of the other instances must see no error.
 
 With `--heavy` there are also sets on vinyl, of rows of up to 900 kB and in a global table of 200 MiB, while indexes and
-columns of these tables come and go. At the end all instances have the same global rows, and the schema can be changed.
+columns of these tables are added and dropped. At the end global rows must be equal everywhere, and DDL must work.
 
-With `--tiers` there are two tiers, and weights, rules and the tables' tier change all the while.
+With `--tiers` there are two tiers, and weights, rules and the tables' tier change continuously.
 
 A run is void when too few operations were acknowledged: faults that stop everything prove nothing. `python -m chaos
---minutes 10 --seed 4` runs by itself and prints its figures, `--faults 'kills=100 partitions=50 pauses=50'` until there
-were this many; the short run is a test.
+--minutes 10 --seed 4` runs by itself and prints its figures, and `--faults 'kills=100 partitions=50 pauses=50'`
+injects exactly these faults. A short run is part of the tests.
 """
 
 import argparse
@@ -39,21 +39,21 @@ from linearizability import READ, WRITE, Operation, is_linearizable
 from placing import start_with_tier
 from power import Power
 
-# Errors after which it is not known what happened.
+# Error codes after which the outcome of a request is unknown.
 UNKNOWN = {20202}
-# Operations a second below which a run proves nothing.
+# A run with fewer acknowledged operations per second proves nothing.
 FLOOR = 50
 REGISTERS = 12
-# A register's history ends after this many operations, so that judging it takes no time; a new one begins.
+# After this many operations a register is replaced by a new one, so that its history is quick to check.
 REGISTER_OPERATIONS_MAX = 300
 ACCOUNTS = 8
 BALANCE = 100
 CALL_TIMEOUT_S = 20
 SETTLE_S = 60
 COUNT_PAUSE_S = 0.05
-# A replica that was away makes each change again, and reads all of a vinyl table for it.
+# A replica that was offline replays each schema change, and scans the whole vinyl table for it.
 SCHEMA_PAUSE_S = 0.2
-# Rows of global tables travel in one entry of the log, which takes 1 MiB less 4 KiB.
+# A global row must fit in one Raft entry, which holds 1 MiB minus 4 KiB.
 LARGE_BYTES_MAX = 900_000
 GLOBAL_ROWS = 234  # 200 MiB of rows of that size.
 
@@ -70,7 +70,7 @@ end
 """
 
 
-# Faults, by the names of the methods that do them.
+# The kinds of faults, each with the names of the methods that inject them.
 KINDS = {
     "kills": ["kill_master", "kill_any", "kill_leader"],
     "pauses": ["pause_master"],
@@ -85,7 +85,7 @@ KINDS = {
 
 @dataclasses.dataclass
 class Report:
-    """What came of a run."""
+    """The outcome of a run."""
 
     acknowledged: int = 0
     unknown: int = 0
@@ -122,7 +122,7 @@ class Report:
 
 
 class Client(threading.Thread):
-    """One client; talks to one instance after another, a new one after each error."""
+    """A client thread. It connects to a random instance, and to a new one after each connection error."""
 
     # Whether its requests fail only because of faults.
     EXPECTS_SUCCESS = False
@@ -138,7 +138,7 @@ class Client(threading.Thread):
             self.work()
 
     def call(self, function, *args):
-        """Calls a function and returns its result; raises Unknown or Refused."""
+        """Calls a function and returns its result; raises OutcomeUnknown or Refused."""
         try:
             if self.connection is None:
                 self.instance = self.dice.choice(self.chaos.cluster.instances)
@@ -164,7 +164,7 @@ class Client(threading.Thread):
                 self.leave()
                 raise Unknown from error
             code = error.args[0] if error.args else None
-            # An error that Tarantool raises for a function of ours says nothing either.
+            # An error raised by Tarantool itself also leaves the outcome unknown.
             raise (Unknown if code in UNKNOWN or not isinstance(code, int) or code < 20000 else Refused) from error
         except (tarantool.error.Error, OSError) as error:
             self.leave()
@@ -192,7 +192,7 @@ class Refused(Exception):
 
 
 class RegisterClient(Client):
-    """Reads and writes registers, each value once."""
+    """Reads and writes registers; each value is written only once."""
 
     EXPECTS_SUCCESS = True
 
@@ -222,7 +222,7 @@ class RegisterClient(Client):
 
 
 class SetClient(Client):
-    """Inserts keys of its own, again and again, and remembers which were acknowledged."""
+    """Inserts its own keys and records which were acknowledged."""
 
     TABLE = "numbers"
     EXPECTS_SUCCESS = True
@@ -251,7 +251,8 @@ class SetClient(Client):
 
 
 class CountClient(Client):
-    """Counts the set, which has at least the keys acknowledged before, and at most those sent by the end."""
+    """Counts the set, which must have at least the keys acknowledged before the count and at most those sent by its
+    end."""
 
     EXPECTS_SUCCESS = True
 
@@ -279,7 +280,7 @@ class DiskClient(SetClient):
 
 
 class GlobalClient(SetClient):
-    """A set in a global table that is large already."""
+    """A set in a global table that is already large."""
 
     TABLE = "everywhere"
 
@@ -297,14 +298,14 @@ class LargeClient(SetClient):
         super().work()
         if len(self.acknowledged) > self.ROWS_MAX:
             oldest = min(self.acknowledged)
-            # Whether the key is there from now on says nothing.
+            # From now on the key may be either present or absent.
             self.acknowledged.discard(oldest)
             with contextlib.suppress(Unknown, Refused):
                 self.call("crud.delete", self.TABLE, oldest)
 
 
 class SchemaClient(Client):
-    """Indexes and columns of the tables under load come and go. What a change finds there or not is not judged."""
+    """Adds and drops indexes and columns of the tables under load. The results of these changes are not checked."""
 
     CHANGES = (
         "CREATE INDEX IF NOT EXISTS {0}_v ON {0} (v)",
@@ -328,7 +329,7 @@ class SchemaClient(Client):
 
 
 class BankClient(Client):
-    """Transfers between accounts of one bucket, and reads of all of them in one snapshot."""
+    """Transfers money between accounts of one bucket, and reads them all in one snapshot."""
 
     EXPECTS_SUCCESS = True
 
@@ -352,7 +353,7 @@ class BankClient(Client):
 
 
 class Mover(Client):
-    """Keeps rows on their way. Much of it is refused, since something else is still under way."""
+    """Keeps relocations and moves running. Many requests are refused because an earlier one is still in progress."""
 
     CHANGES = (
         "registers, numbers, accounts SET TIER {tier}",
@@ -386,7 +387,7 @@ class Chaos:
         self.histories = collections.defaultdict(list)
         self.generation = [0] * REGISTERS
         self.clients = []
-        # The instance that was sent SIGTERM and is not started again yet.
+        # The instance that was sent SIGTERM and has not been restarted yet.
         self.stopping = None
         self.has_tiers = any("tier" in instance.config for instance in cluster)
 
@@ -420,8 +421,8 @@ class Chaos:
             if len(history) == REGISTER_OPERATIONS_MAX:
                 self.generation[slot] += 1
 
-    def run(self, strikes, clients=6):
-        """Strikes with one fault after the other; None stands for any."""
+    def run(self, faults, clients=6):
+        """Injects the given kinds of faults one after another; None means a random kind."""
         kinds = list(
             itertools.islice(itertools.cycle([RegisterClient, RegisterClient, SetClient, BankClient]), clients)
         )
@@ -433,7 +434,7 @@ class Chaos:
         threads = self.clients = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
-        for kind in strikes:
+        for kind in faults:
             time.sleep(self.dice.uniform(0.5, 2.0))
             self.strike(kind)
         self.is_over.set()
@@ -445,7 +446,7 @@ class Chaos:
         return self.report
 
     def strike(self, kind=None):
-        """One fault, and its end."""
+        """Injects one fault and waits for the cluster to recover."""
         possible = [k for k in KINDS if self.net or k != "partitions"]
         name = self.dice.choice(KINDS[kind] if kind else [name for k in possible for name in KINDS[k]])
         self.report.faults[name] += 1
@@ -480,7 +481,7 @@ class Chaos:
         victim.start()
 
     def lose_power(self):
-        """The machine of any instance loses power, and what its log was given shortly before is lost with it."""
+        """Simulates a power loss on a random instance, which loses its latest WAL writes."""
         victim = self.dice.choice(self.cluster.instances)
         power = Power(victim)
         time.sleep(self.dice.uniform(0.05, 0.5))
@@ -501,7 +502,8 @@ class Chaos:
         self.stopping = None
 
     def wipe(self):
-        """An instance loses its folder and starts as a founder does, with only itself in `peers`: it is refused."""
+        """An instance loses its folder and starts with only itself in `peers`, as if to bootstrap; it must be
+        refused."""
         victim = self.dice.choice(self.cluster.instances)
         victim.kill()
         shutil.rmtree(victim.config["data_dir"])
@@ -514,7 +516,7 @@ class Chaos:
         self.replace_itself(victim)
 
     def replace_itself(self, victim):
-        """Starts an instance that has lost its data as the guide says."""
+        """Restarts an instance that has lost its data with `replaces`, as the guide describes."""
         asked = self.cluster.running()[0]
         wait_until(lambda: asked.state_of(victim) != "Online", f"{victim.name} to be missed", SETTLE_S)
         shutil.rmtree(victim.config["data_dir"])
@@ -523,7 +525,7 @@ class Chaos:
         del victim.config["replaces"]
 
     def restore(self):
-        """An instance starts on a copy of its folder from which the writes of the last seconds are missing."""
+        """An instance restarts from a copy of its folder that lacks the writes of the last seconds."""
         victim = self.dice.choice(self.cluster.instances)
         folder, copy = victim.config["data_dir"], victim.folder / "copy"
         self.stop_in_order(victim)
@@ -547,9 +549,9 @@ class Chaos:
         asked.call("switchover", self.dice.choice(asked.status()["replicasets"])["name"])
 
     def exchange(self):
-        """An instance is expelled, and a new one takes its machine."""
+        """Expels an instance and starts a new one on its host."""
         victim, asked = self.dice.sample(self.cluster.instances, 2)
-        # Under faults an answer can be that it is not known; asking again is harmless.
+        # Under faults the outcome can be unknown; repeating the expel is harmless.
         wait_until(lambda: asked.call("expel", victim.name) or True, "the expulsion", SETTLE_S)
         victim.exit_code(SETTLE_S)
         new = self.cluster.replace(victim).start()
@@ -585,7 +587,7 @@ class Chaos:
         self.part(self.hosts(*self.dice.sample(self.cluster.instances, 2)))
 
     def part_from_raft(self):
-        """A master and its replicas lose the others, but not one another nor their clients."""
+        """Partitions a replicaset from all others; its members still reach each other and their clients."""
         status = self.cluster[0].status()
         name = self.dice.choice(status["replicasets"])["name"]
         present = [i for i in status["instances"] if i["state"] != "Expelled"]
@@ -620,7 +622,7 @@ class Chaos:
                 self.report.wrong_sums.append((branch, [row[2] for row in rows]))
 
     def judge_leftovers(self):
-        """All moves end, and no copy of a row is forgotten anywhere."""
+        """Checks that all moves finish and that no stale copy of a row remains."""
         asked = self.cluster[0]
         for replicaset in asked.status()["replicasets"]:
             asked.call("set_weight", replicaset["name"], 1)
@@ -633,7 +635,7 @@ class Chaos:
             )
 
     def judge_followers(self):
-        """No instance is stuck: the schema changes, and every instance gets to the same global rows."""
+        """Checks that no instance is stuck: DDL works, and every instance reaches the same global rows."""
         self.cluster[0].sql("CREATE TABLE made_at_the_end (id INT PRIMARY KEY)")
         rows = self.cluster[0].sql("SELECT count(*), sum(id) FROM everywhere")
         for instance in self.cluster:
@@ -646,7 +648,7 @@ def main():
     parser.add_argument("--minutes", type=float, default=5)
     parser.add_argument("--seed", type=int, default=int(time.time()))
     parser.add_argument(
-        "--faults", type=in_order, help="how many of which kind, instead of minutes, as 'kills=100 pauses=50'"
+        "--faults", type=parse_faults, help="fault counts instead of --minutes, such as 'kills=100 pauses=50'"
     )
     parser.add_argument("--heavy", action="store_true", help="vinyl, large rows, large global tables and DDL too")
     parser.add_argument("--tiers", action="store_true", help="rows move within and between two tiers")
@@ -658,8 +660,8 @@ def main():
     print(f"seed {options.seed}" + (f"; no partitions: {reason}" if reason else ""))
     with kept_on_failure("picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
-        strikes = options.faults or until(options.minutes * 60)
-        report = run(folder, strikes, options.seed, not reason, options.heavy, options.tiers)
+        faults = options.faults or until(options.minutes * 60)
+        report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers)
         print(report)
         if report.violations():
             sys.exit(1)
@@ -670,7 +672,7 @@ def main():
 
 @contextlib.contextmanager
 def kept_on_failure(prefix):
-    """A temporary folder that stays, with the logs in it, when the block raises."""
+    """Yields a temporary folder that is kept, with its logs, if the block raises."""
     folder = tempfile.mkdtemp(prefix=prefix)
     try:
         yield pathlib.Path(folder)
@@ -681,14 +683,14 @@ def kept_on_failure(prefix):
 
 
 def until(seconds):
-    """Any fault, again and again for this long."""
+    """Yields None, meaning a random fault, until `seconds` have passed."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         yield None
 
 
-def in_order(text):
-    """The given number of each kind, kind by kind."""
+def parse_faults(text):
+    """Parses `kind=count` words into a list of faults, grouped by kind."""
     counts = dict(word.split("=") for word in text.split())
     if unknown := counts.keys() - KINDS:
         raise argparse.ArgumentTypeError(f"no such faults: {', '.join(unknown)}; there are {', '.join(KINDS)}")
@@ -697,7 +699,7 @@ def in_order(text):
 
 @contextlib.contextmanager
 def started(folder, with_network, has_tiers, **config):
-    """Two replicasets of three, or two tiers with two pairs each; and their network."""
+    """Starts two replicasets of three, or two tiers of two pairs each. Yields the cluster and its network."""
     size, factor = (8, 2) if has_tiers else (6, 3)
     with contextlib.ExitStack() as stack:
         net = stack.enter_context(contextlib.closing(network.Network(size))) if with_network else None
@@ -707,14 +709,14 @@ def started(folder, with_network, has_tiers, **config):
         yield cluster, net
 
 
-def run(folder, strikes, seed, with_network, is_heavy=False, has_tiers=False):
-    """A whole run in a folder."""
-    # Tarantool keeps a piece of 16 MiB for each size of large rows that there ever was.
+def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False):
+    """Runs a complete chaos test in a folder and returns its report."""
+    # Tarantool keeps a 16 MiB slab for each size class that large rows have ever used.
     memory = {"memtx_memory": 3 << 30} if is_heavy else {}
     with started(folder, with_network, has_tiers, **memory) as (cluster, net):
         chaos = Chaos(cluster, net, seed, is_heavy)
         chaos.prepare()
-        return chaos.run(strikes)
+        return chaos.run(faults)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Writes docs/conformance.md from test/sql/*.slt: one line for each section that begins with `# ID title`.
 
 python -m conformance           writes the page
-python -m conformance --check   says whether it is up to date
+python -m conformance --check   checks that it is up to date
 """
 
 import re
@@ -26,7 +26,7 @@ has the statement too. *Statements* counts them, *alike* those that PostgreSQL a
 
 
 def sections():
-    """(id, title, records of ours, how many PostgreSQL runs too, statements that are only PostgreSQL's)"""
+    """Yields (id, title, picodata's records, lines that PostgreSQL runs too, records that only PostgreSQL runs)."""
     for path in sorted((ROOT / "test" / "sql").glob("*.slt")):
         lines = path.read_text().split("\n")
         starts = [(at, SECTION.fullmatch(line)) for at, line in enumerate(lines, 1)]
@@ -42,7 +42,7 @@ def sections():
 
 
 def is_refusal(record, shared):
-    """A statement that PostgreSQL has and we refuse by name."""
+    """Whether a record is a statement that PostgreSQL supports and picodata explicitly refuses."""
     return record.kind == "error" and record.line not in shared and record.expected[0] in REFUSALS
 
 

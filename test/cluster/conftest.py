@@ -1,4 +1,4 @@
-"""Fixtures: clusters that are gone when their test is over, with their logs in the report when it failed."""
+"""Fixtures: clusters that are destroyed after their test, and whose logs are added to the report of a failure."""
 
 import shutil
 
@@ -10,7 +10,7 @@ from relay import Relay
 
 
 class Workshop:
-    """Makes clusters and instances in the test's folder and remembers them."""
+    """Creates clusters and instances in a test's folder, and kills them after the test."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -19,20 +19,20 @@ class Workshop:
         self.relays = []
 
     def cluster(self, size, replication_factor=1, **config):
-        """A cluster that is not started yet."""
+        """Returns a new cluster that is not started yet."""
         cluster = Cluster(self.folder / f"c{len(self.clusters) + 1}", size, replication_factor, **config)
         self.clusters.append(cluster)
         return cluster
 
     def pairs(self, **config):
-        """Two replicasets of two, started, all members in sync, with a table t."""
+        """Starts two replicasets of two with a table t, and waits until all members are in sync."""
         cluster = self.cluster(4, replication_factor=2, **config).start().wait_balanced()
         cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
         cluster.wait_in_sync()
         return cluster
 
     def pair_behind_relay(self):
-        """A master, its replica, in sync, with a table t, and the relay that the replica reaches the master through."""
+        """Starts a master and a replica that reaches it through a relay, with a table t."""
         port = ports.take()
         relay = Relay(port)
         self.relays.append(relay)
@@ -46,7 +46,7 @@ class Workshop:
         return cluster, relay, master, replica
 
     def instance(self, folder_name=None, **config):
-        """An instance on its own, not started."""
+        """Returns a standalone instance that is not started yet."""
         folder = self.folder / (folder_name or config.get("name", "nameless"))
         instance = Instance(folder, **{"name": "i1", **config})
         self.instances.append(instance)
@@ -86,7 +86,7 @@ def shared_workshop(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def cluster(shared_workshop):
-    """Four instances in two replicasets, shared by the tests of a file that break nothing."""
+    """Four instances in two replicasets, shared by the tests of a file, which must not break it."""
     cluster = shared_workshop.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
@@ -94,7 +94,7 @@ def cluster(shared_workshop):
 
 @pytest.fixture(scope="module")
 def server():
-    """PostgreSQL, to compare answers with."""
+    """A PostgreSQL server to compare results with."""
     server = postgres.Server()
     try:
         yield server.start()

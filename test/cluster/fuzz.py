@@ -1,9 +1,9 @@
-"""Statements that no user would write, against a running cluster: `python -m fuzz --minutes 60 --seed 1`.
+"""Fuzzes a running cluster with mutated SQL: `python -m fuzz --minutes 60 --seed 1`.
 
-The statements of the .slt files are run in their order, and between them mutants of them: words left out, doubled,
-swapped and taken from other statements, numbers at their limits, deep nesting, bytes that are no UTF-8, and parameters
-of any type. What counts as found: an instance that ends or stops answering, an error without a code of ours, and one of
-the engine's that no user can do anything about (`INTERNAL`). Mutants may be answered; what with is not looked at.
+The statements of the .slt files run in order, with mutants between them: words are dropped, repeated, swapped or
+taken from other statements, and extreme numbers, deep nesting, invalid UTF-8 and parameters of any type are added. A
+finding is an instance that exits or stops responding, an error without a picodata code, or an `INTERNAL` error. A
+mutant may succeed; its result is not checked.
 """
 
 import argparse
@@ -156,13 +156,13 @@ class Fuzz:
             if code not in OURS or code == INTERNAL:
                 self.note(f"{code}: {message.decode('utf-8', 'replace')}", words)
         except msgpack.exceptions.BufferFull:
-            self.answered += 1  # More than the client takes; all of it has been read.
+            self.answered += 1  # The result exceeds the client's buffer, but was read completely.
         except OSError as error:
             self.lose(instance, words, error)
 
     @staticmethod
     def connect(instance):
-        """Without an encoding bytes are sent as text, whatever they are."""
+        """Connects without an encoding, so that any bytes are sent as a string."""
         return tarantool.Connection(
             instance.host,
             instance.port,
@@ -175,7 +175,7 @@ class Fuzz:
         )
 
     def lose(self, instance, words, error):
-        """It has ended, or did not answer."""
+        """Records that an instance exited or did not respond, and restarts it if it exited."""
         self.connections.pop(instance.name, None)
         state = "does not answer" if instance.is_running() else f"ended with {instance.process.poll()}"
         self.note(f"{instance.name} {state}: {error!r}", words)
@@ -184,7 +184,7 @@ class Fuzz:
             self.cluster.wait_whole()
 
     def note(self, what, words):
-        # Names and numbers differ from mutant to mutant.
+        # Group findings regardless of names and numbers, which differ between mutants.
         kind = re.sub(r"[\"'`].*?[\"'`]|\d+", "_", what)[:160]
         if kind not in self.found:
             self.found[kind] = words

@@ -1,7 +1,8 @@
 """Instances and clusters of real processes, for tests and benchmarks.
 
-An `Instance` is one tarantool process in a folder of its own, started with one call of `picodata.start`; a `Cluster` is
-a set of them that know one another. Everything is asked through the API: IPROTO calls by the official connector.
+An `Instance` is one tarantool process in its own folder, started with one call of `picodata.start`. A `Cluster` is a
+set of instances that list each other as peers. All requests use the public API, over IPROTO with the official
+connector.
 """
 
 import contextlib
@@ -28,7 +29,7 @@ WAIT_S = 30
 POLL_S = 0.02
 LOG_TAIL_CHARS = 6000
 
-# What a process that refuses to start says, for tests to read.
+# The startup script. If the start fails, it prints the error in a form that tests parse.
 START = """
 local ok, err = pcall(require('picodata').start, {})
 if not ok then
@@ -46,7 +47,7 @@ def _die_with_parent():
 
 
 def environment():
-    """The environment in which a tarantool finds the build of this checkout."""
+    """Returns the environment in which tarantool finds the build of this checkout."""
     return {
         **os.environ,
         "LUA_PATH": f"{ROOT}/lua/?.lua;;",
@@ -56,7 +57,7 @@ def environment():
 
 
 def lua(value):
-    """A Python value as Lua source."""
+    """Converts a Python value to Lua source."""
     if value is None:
         return "nil"
     if isinstance(value, bool):
@@ -71,15 +72,15 @@ def lua(value):
 
 
 def plain_storage(options):
-    """Lua that opens the storage of a plain Tarantool, one that does not report to its makers."""
+    """Returns Lua code that calls box.cfg in a plain Tarantool, with telemetry off."""
     quiet = "if box.internal.feedback_daemon then options.feedback_enabled = false end"
-    # Else C functions answer with an array of their results, from 2.11 on.
+    # Without this, C functions return an array of their results from 2.11 on.
     plain = "pcall(function() require('compat').c_func_iproto_multireturn = 'new' end)"
     return f"local options = {{{options}}} {quiet} {plain} box.cfg(options)"
 
 
 def wait_until(condition, what, timeout_s=WAIT_S):
-    """Asks `condition` until it returns something true, which is returned. What it raises counts as 'not yet'."""
+    """Polls `condition` and returns its first true result. Connector, OS and lookup errors count as 'not yet'."""
     deadline = time.monotonic() + timeout_s
     last = None
     while True:
@@ -109,8 +110,8 @@ def connect(host, port, user="admin", password=PASSWORD, timeout_s=10):
 
 
 class Instance:
-    """One process. `config` holds the options of `picodata.start`; `prefix` are words before the command, `env`
-    goes to its environment."""
+    """One tarantool process. `config` holds the options of `picodata.start`, `prefix` the words that precede the
+    command, and `env` extra environment variables."""
 
     def __init__(self, folder, prefix=(), env=None, **config):
         self.folder = pathlib.Path(folder)
@@ -123,7 +124,7 @@ class Instance:
             "listen": listen,
             "admin_password": PASSWORD,
             "cluster_secret": PASSWORD,
-            # Large rows take more room in Tarantool 2.11 and later.
+            # Large rows take more memory in Tarantool 2.11 and later.
             "memtx_memory": (128 if TARANTOOL < (2, 11) else 256) << 20,
             **config,
         }
@@ -154,16 +155,16 @@ class Instance:
         return self.process is not None and self.process.poll() is None
 
     def is_listening(self):
-        """Whether a process takes connections at the instance's address."""
+        """Whether a process accepts connections at the instance's address."""
         with socket.socket() as probe:
             return probe.connect_ex((self.host, self.port)) == 0
 
     def stop(self, timeout_s=WAIT_S):
-        """Asks the process to end and waits for it."""
+        """Sends SIGTERM and waits for the process to exit."""
         self._end(signal.SIGTERM, timeout_s)
 
     def kill(self):
-        """Ends the process as a power failure would."""
+        """Sends SIGKILL and waits for the process to exit."""
         self._end(signal.SIGKILL, WAIT_S)
 
     def _end(self, number, timeout_s):
@@ -173,7 +174,7 @@ class Instance:
             self.process.wait(timeout_s)
 
     def pause(self):
-        """Returns when all threads stand still."""
+        """Sends SIGSTOP and waits until all threads have stopped."""
         self.process.send_signal(signal.SIGSTOP)
         if self.process.returncode is None:
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -182,14 +183,14 @@ class Instance:
         self.process.send_signal(signal.SIGCONT)
 
     def exit_code(self, timeout_s=WAIT_S):
-        """Waits until the process has ended of its own accord."""
+        """Waits for the process to exit by itself, and returns its exit code."""
         return self.process.wait(timeout_s)
 
     def log(self):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
     def connect(self, user="admin", password=None, timeout_s=10):
-        """A connection of the caller's own; without a password with that of the configuration."""
+        """Opens a new connection. The password defaults to `admin_password` from the configuration."""
         password = self.config["admin_password"] if password is None else password
         return connect(self.host, self.port, user, password, timeout_s)
 
@@ -206,7 +207,7 @@ class Instance:
         self._connection = None
 
     def call(self, function, *args):
-        """Calls a function by its name below `picodata` and returns its value."""
+        """Calls a function by its name under `picodata` and returns its result."""
         try:
             answer = self.connection.call(f"picodata.{function}", args)
         except (tarantool.error.NetworkError, OSError):
@@ -215,7 +216,7 @@ class Instance:
         return answer[0] if len(answer) else None
 
     def sql(self, text, *params):
-        """Rows as lists, or the number of rows changed."""
+        """Runs a statement and returns its rows as lists, or the number of rows changed."""
         answer = self.call("sql", text, list(params))
         return answer["rows"] if "rows" in answer else answer["row_count"]
 
@@ -226,15 +227,15 @@ class Instance:
         return self.call("status")
 
     def replicaset(self, name):
-        """What this instance knows of a replicaset."""
+        """Returns a replicaset's entry in this instance's status."""
         return {r["name"]: r for r in self.status()["replicasets"]}[name]
 
     def state_of(self, other):
-        """What another instance is, as this one knows it."""
+        """Returns the state of another instance according to this one."""
         return {i["name"]: i["state"] for i in self.status()["instances"]}[other.name]
 
     def in_sync(self, name):
-        """The names of the members that are in sync."""
+        """Returns the names of a replicaset's in-sync members."""
         return set(self.replicaset(name)["in_sync"])
 
     def cpu_s(self):
@@ -251,7 +252,7 @@ class Instance:
 
 
 class Cluster:
-    """Instances i1, i2, ... that name one another as peers; each on a host of its own when there is a `network`."""
+    """Instances i1, i2, ... that list each other as peers. With a `network`, each runs on its own host."""
 
     def __init__(self, folder, size, replication_factor=1, network=None, **config):
         self.folder = pathlib.Path(folder)
@@ -272,7 +273,7 @@ class Cluster:
         return len(self.instances)
 
     def add(self, **config):
-        """One more instance, not started."""
+        """Adds an instance without starting it."""
         name = f"i{len(self.instances) + 1}"
         config = {"name": name, "peers": self.peers, **self.config, **config}
         instance = Instance(self.folder / config["name"], **config)
@@ -280,7 +281,7 @@ class Cluster:
         return instance
 
     def replace(self, old):
-        """Another instance, not started, at the address of one that has ended."""
+        """Replaces a stopped instance with a new one at the same address, without starting it."""
         at = self.instances.index(old)
         name = f"{old.name}n"
         config = {"name": name, "peers": self.peers, **self.config, "tier": old.config.get("tier")}
@@ -289,7 +290,7 @@ class Cluster:
         return new
 
     def start(self):
-        """Starts all instances at once and waits until the cluster is whole."""
+        """Starts all instances at once and waits for them: see `wait_whole`."""
         for instance in self.instances:
             instance.start()
         return self.wait_whole()
@@ -318,7 +319,7 @@ class Cluster:
         return self
 
     def is_whole(self):
-        """Whether the cluster is whole now. Raises what an instance that does not answer raises."""
+        """Whether the condition of `wait_whole` holds now. Raises if an instance does not respond."""
         return all(self._is_whole(instance.status()) for instance in self.running())
 
     def _is_whole(self, status):
@@ -342,13 +343,13 @@ class Cluster:
 
         def all_in_sync():
             status = self.running()[0].status()
-            homes = [i["replicaset"] for i in status["instances"] if i["state"] != "Expelled"]
-            return all(len(r["in_sync"]) == homes.count(r["name"]) for r in status["replicasets"])
+            replicasets = [i["replicaset"] for i in status["instances"] if i["state"] != "Expelled"]
+            return all(len(r["in_sync"]) == replicasets.count(r["name"]) for r in status["replicasets"])
 
         wait_until(all_in_sync, "all members to be in sync", timeout_s)
 
     def wait_one_schema(self, timeout_s=WAIT_S):
-        """Waits until all running instances have found the same in Tarantool, and it is what the catalog says."""
+        """Waits until all running instances report the same Tarantool schema, and it matches the catalog."""
 
         def one_schema():
             status, names = self.running()[0].status(), {i.name for i in self.running()}
@@ -360,7 +361,7 @@ class Cluster:
         return wait_until(one_schema, "one schema", timeout_s)
 
     def wait_on(self, instance, condition, what, timeout_s=WAIT_S):
-        """Waits for a condition on one instance; fails at once when its process has ended."""
+        """Waits for a condition on one instance; fails at once if its process exits."""
 
         def checked():
             if not instance.is_running():
@@ -370,7 +371,7 @@ class Cluster:
         return wait_until(checked, f"{what} on {instance.name}", timeout_s)
 
     def leader(self):
-        """The instance that leads, as the others agree."""
+        """Waits until all running instances agree on the Raft leader, and returns it."""
 
         def agreed():
             leaders = {i.status()["leader"] for i in self.running()}
@@ -382,11 +383,12 @@ class Cluster:
         return self.by_name(self.running()[0].replicaset(replicaset)["master"])
 
     def pick(self, with_leader=False):
-        """A replicaset, with the Raft leader or without: its name, its master, its replica and an instance outside."""
+        """Picks a replicaset with or without the Raft leader. Returns its name, master, replica and an outside
+        instance."""
         leader = self.leader().name
         status = self.running()[0].status()
-        homes = {i["name"]: i["replicaset"] for i in status["instances"]}
-        name = next(r["name"] for r in status["replicasets"] if (r["name"] == homes[leader]) == with_leader)
+        replicaset_of = {i["name"]: i["replicaset"] for i in status["instances"]}
+        name = next(r["name"] for r in status["replicasets"] if (r["name"] == replicaset_of[leader]) == with_leader)
         master = self.master_of(name)
-        replica = next(i for i in self if homes[i.name] == name and i is not master)
-        return name, master, replica, next(i for i in self if homes[i.name] != name)
+        replica = next(i for i in self if replicaset_of[i.name] == name and i is not master)
+        return name, master, replica, next(i for i in self if replicaset_of[i.name] != name)

@@ -1,7 +1,7 @@
-"""The data folders that a cluster of 2x2 at commit f16df73, stored format 1, left behind: what rows they hold.
+"""The data folders of a 2x2 cluster written by commit f16df73 (stored format 1), and the rows expected in them.
 
-`test/compat/data-f16df73.tar.gz` has the folders of i1 to i4. Rows are computed here, by formula. The addresses of the
-instances are part of the data, so these four ports are fixed, and a lock keeps two test processes from using them at
+`test/compat/data-f16df73.tar.gz` has the folders of i1 to i4. The expected rows are computed here. The instances'
+addresses are part of the data, so the four ports are fixed, and a lock keeps two test processes from using them at
 once.
 """
 
@@ -26,33 +26,34 @@ LONG_TEXT = "\U0001f980 'quoted' \"twice\" \\ \n\t" * 50
 
 
 def row(k):
-    """Row k of the tables of every type: 0 is all NULL, 1 and 2 are the ends of each type's range."""
+    """Returns row k of the `every_type` tables: row 0 is all NULL, rows 1 and 2 hold each type's minimum and
+    maximum."""
     if k == 0:
         return [0] + [None] * 19
     if k == 1:
         numbers = [-(2**15), -(2**31), -(2**63), 0, -3.4e38, -1.7e308]
         decimals = [Decimal("-9999999999999999.9999"), Decimal("-9999999999999999999999999999.9999999999")]
         texts = ["", "", "", b"", uuid.UUID(int=0)]
-        moments = ["0001-01-01", "00:00:00", "0001-01-01 00:00:00", "0001-01-01 00:00:00+00"]
-        return [-(2**63), False, *numbers, *decimals, *texts, *moments, "null"]
+        times = ["0001-01-01", "00:00:00", "0001-01-01 00:00:00", "0001-01-01 00:00:00+00"]
+        return [-(2**63), False, *numbers, *decimals, *texts, *times, "null"]
     if k == 2:
         numbers = [2**15 - 1, 2**31 - 1, 2**63 - 1, 2**63 - 1, 3.4e38, 1.7e308]
         decimals = [Decimal("9999999999999999.9999"), Decimal("9999999999999999999999999999.9999999999")]
         texts = ["zzzzzz", "ü" * 20, LONG_TEXT, bytes(range(256)), uuid.UUID(int=2**128 - 1)]
-        moments = ["9999-12-31", "23:59:59.999999", "9999-12-31 23:59:59.999999", "9999-12-31 23:59:59.999999+00"]
-        return [2**63 - 1, True, *numbers, *decimals, *texts, *moments, '{"a": [1, 2.5, "ß", null]}']
+        times = ["9999-12-31", "23:59:59.999999", "9999-12-31 23:59:59.999999", "9999-12-31 23:59:59.999999+00"]
+        return [2**63 - 1, True, *numbers, *decimals, *texts, *times, '{"a": [1, 2.5, "ß", null]}']
     day = datetime.date(2000, 1, 1) + datetime.timedelta(days=k * 31)
     clock = f"{k % 24:02}:{k % 60:02}:{k * 7 % 60:02}"
     numbers = [k - 150, k * 1000003 % 2**31, k * 10**15 + 7, k * 10**16, k * 0.25, k / 7]
     decimals = [Decimal(k * 12345).scaleb(-4), Decimal(k * 10**12 + k).scaleb(-10)]
     text = f"text {k} äöü €" if k % 10 else None
     texts = [f"c{k % 1000}", f"varchar {k}", text, k.to_bytes(4, "big") * 3, uuid.UUID(int=k * 2**100 + k)]
-    moments = [str(day), clock, f"{day} {clock}.5", f"{day} {clock}+00"]
-    return [k, k % 2 == 0, *numbers, *decimals, *texts, *moments, json.dumps({"k": k})]
+    times = [str(day), clock, f"{day} {clock}.5", f"{day} {clock}+00"]
+    return [k, k % 2 == 0, *numbers, *decimals, *texts, *times, json.dumps({"k": k})]
 
 
 def is_same(got, wanted):
-    """Whether a value read is the one written: a REAL has 24 bits, a CHAR is padded, zeros may end a fraction."""
+    """Whether a value read equals the one written, allowing for REAL precision, CHAR padding and trailing zeros."""
     if isinstance(got, float) and isinstance(wanted, float):
         return got == wanted or abs(got - wanted) <= 1e-6 * abs(wanted)
     if isinstance(got, str) and isinstance(wanted, str):
@@ -62,7 +63,7 @@ def is_same(got, wanted):
 
 @contextlib.contextmanager
 def cluster(folder, **config):
-    """The four instances on a copy of these folders, not started."""
+    """Yields the four instances, not started, on a copy of the archived folders."""
     folder = pathlib.Path(folder)
     with open(pathlib.Path(tempfile.gettempdir()) / "picodata-test-kept-ports", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

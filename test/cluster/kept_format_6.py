@@ -1,12 +1,13 @@
-"""The data folders that a cluster of two tiers at commit 684f1fe, stored format 6, left behind: what they hold.
+"""The data folders of a two-tier cluster written by commit 684f1fe (stored format 6), and their expected contents.
 
-`test/compat/data-684f1fe.tar.gz` has the folders of i1 to i4, with users and rights, routines, comments, converted
-columns, roles, tasks, queues, schedules and tiers. Most of the catalog is in its snapshot, and some of each kind in the
-log after that. The expected contents are computed here. Only what the cluster chose itself is read from the archive's
-`made.json`: the time, ids of tasks, tokens, and the numbers of buckets.
+`test/compat/data-684f1fe.tar.gz` has the folders of i1 to i4, with users and privileges, routines, comments,
+converted columns, roles, tasks, queues, schedules and tiers. Most of the catalog is in the snapshot, and some
+objects of each kind are in the log after it. The expected contents are computed here. Only values that the cluster
+generated are read from the archive's `made.json`: the time, task ids, tokens and bucket counts.
 
-Tasks were ended and claimed on a clock that showed 2090, so none is forgotten and no lease ends before then. The
-addresses of the instances are part of the data, so their ports are fixed, and a lock keeps two test processes apart.
+Tasks were finished and claimed with the clock set to 2090, so none is deleted and no lease expires before then. The
+instances' addresses are part of the data, so the ports are fixed, and a lock keeps two test processes from using
+them at once.
 """
 
 import contextlib
@@ -24,7 +25,7 @@ from harness import ROOT, Cluster
 
 ARCHIVE = ROOT / "test/compat/data-684f1fe.tar.gz"
 FIRST_PORT = 5280
-# It stays in the options; ALTER USER has replaced it.
+# The `admin_password` option, which is still configured although ALTER USER has replaced the password.
 PASSWORD_OPTION = "keep"
 PASSWORDS = {
     "admin": "kept by alter user",
@@ -194,7 +195,7 @@ def rendering(name, **options):
     return {"task": "shop.render", "table": "counters", "key": name, "args": [name], "queue": name, **options}
 
 
-# Tasks by a name of ours, which is their idempotency key too: who submits them, what, and the state that they keep.
+# Tasks by name, which is also their idempotency key: the submitting user, the task, and its stored state.
 TASKS = {
     "done": ("app", counting("done", 11, run_at=AHEAD, **MONTH), "done"),
     "computed": (
@@ -270,7 +271,7 @@ def converted_row(k):
 
 
 def plain_rows():
-    """The rows of plain tables."""
+    """Returns the expected rows of the plain tables."""
     numbered = [[k, f"value {k}"] for k in range(ROWS)]
     return {
         "accounts": [[k % 10, k, f"holder {k}", Decimal(100 + k)] for k in range(ROWS)],
@@ -288,7 +289,7 @@ def plain_rows():
 
 
 class Database:
-    """The running cluster. Each request goes to the next instance, over a connection of its own."""
+    """The running cluster. Each request goes to the next instance, over a new connection."""
 
     def __init__(self, cluster, made):
         self.cluster, self.made = cluster, made
@@ -317,7 +318,7 @@ class Database:
         return next((total for [total] in self.sql("SELECT total FROM counters WHERE name = ?", name)), 0)
 
     def rows_by_tier(self, table):
-        """How many rows the masters of the tiers `default` and `eu` store."""
+        """Returns the number of rows that the masters of the tiers `default` and `eu` store."""
         counts = {"default": 0, "eu": 0}
         for replicaset in self.call("picodata.status")["replicasets"]:
             count = "local space = box.space[...] return space and space:count() or 0"
@@ -327,7 +328,7 @@ class Database:
 
 @contextlib.contextmanager
 def database(folder):
-    """The four instances on a copy of these folders, started and in sync."""
+    """Yields the four instances, started and in sync, on a copy of the archived folders."""
     with open(pathlib.Path(tempfile.gettempdir()) / "picodata-test-kept-format-6-ports", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with tarfile.open(ARCHIVE) as archive:
@@ -341,7 +342,7 @@ def database(folder):
                 files = {"data_dir": str(folder / name), "audit": str(folder / f"{name}.audit")}
                 secrets = {"admin_password": PASSWORD_OPTION, "cluster_secret": "kept-secret"}
                 instance = cluster.add(name=name, listen=listen, **files, **secrets, **options).start()
-                # From here on the harness reads it only to log in.
+                # From here on the harness uses this option only to log in.
                 instance.config["admin_password"] = PASSWORDS["admin"]
             cluster.wait_whole().wait_in_sync()
             yield Database(cluster, json.loads((folder / "made.json").read_text()))

@@ -1,9 +1,8 @@
-"""Tasks under faults. Each adds to a balance, leaves an entry on its key and follows up on another.
+"""Checks exactly-once tasks under faults: `python -m ledger --tasks 100000`. A short run is part of the tests.
 
-Meanwhile masters are killed, stopped and cut off, buckets move, the tables change their tier, the role is upgraded,
-handlers raise, spin, hang and end their processes, and clients repeat what was not answered. Then all effects are
-counted.
-`python -m ledger --tasks 100000`; the short run is a test.
+Each task adds to a balance, writes an entry on its key, and submits a follow-up on another key. Meanwhile masters
+are killed, paused and partitioned, buckets move, the tables change tier, the role is upgraded, handlers raise, spin,
+hang and crash their processes, and clients retry requests that got no response. At the end all effects are counted.
 """
 
 import argparse
@@ -20,7 +19,7 @@ ACCOUNTS, CLIENTS = 1000, 6
 FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "set_tier", "upgrade", "crash", "hang"]
 TABLES = """CREATE TABLE balances (account INT PRIMARY KEY, total BIGINT);
 CREATE TABLE entries (account INT, n INT, times INT, PRIMARY KEY (account, n)) DISTRIBUTED BY (account);"""
-# The entry of a follow-up has the negative number of its cause. Files remember what no transaction could.
+# A follow-up's entry has the negated number of its parent task. Files record events that a rollback must not erase.
 ROLE = """
 local function book(tx, n)
     tx.upsert('balances', {tx.key, n}, {{'+', 'total', n}})
@@ -83,7 +82,7 @@ class Ledger(Chaos):
         wait_until(lambda: deploy(self.cluster[0], "ledger", code, version, more=more), "the upgrade", SETTLE_S)
 
     def move(self):
-        """The next fault meets the buckets on their way."""
+        """Starts a move without waiting for it, so that the next fault hits the moving buckets."""
         asked, weight = self.cluster[0], [1, 3][self.report.faults["move"] % 2]
         asked.call("set_weight", asked.status()["replicasets"][0]["name"], weight)
 
@@ -100,7 +99,7 @@ class Ledger(Chaos):
         self.crash("hang")
 
     def run(self, tasks):
-        """Goes through all faults until this many tasks are submitted; returns a line about it."""
+        """Cycles through all faults until `tasks` tasks are submitted. Returns a summary line."""
         self.upgrade()
         payers, faults = [Payer(self, n) for n in range(CLIENTS)], FAULTS + (KINDS["partitions"] if self.net else [])
         for payer in payers:
@@ -116,7 +115,7 @@ class Ledger(Chaos):
             self.is_over.set()
         for payer in payers:
             payer.join(SETTLE_S)
-        # Masters are counted one by one: a follow-up that leaves one for another between the counts is missed once.
+        # Masters are counted one by one, so a follow-up that moves between two of them can be missed once.
         for _ in range(2):
             wait_idle(self.cluster[0], 180)
         states, report = dict(self.audit(self.cluster[0])), self.report
@@ -150,7 +149,7 @@ def run(folder, tasks, seed, rate):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--tasks", type=int, default=100_000)
-    parser.add_argument("--rate", type=int, default=3000, help="tasks a second, at most")
+    parser.add_argument("--rate", type=int, default=3000, help="the maximum number of tasks per second")
     parser.add_argument("--seed", type=int, default=int(time.time()))
     options = parser.parse_args()
     print(f"seed {options.seed}")

@@ -1,11 +1,11 @@
-"""Whether a history of operations on one register could have happened one after the other.
+"""Checks whether a history of operations on one register is linearizable.
 
-The algorithm is that of Wing and Gong with Lowe's memory of states seen: it walks through the calls and returns in the
-order of time, takes operations one by one that were under way at that time, and goes back when the register does not
-hold what was read. A history is judged key by key, since registers that are each linearizable are so together.
+This is Wing and Gong's algorithm with Lowe's cache of visited states. It walks the calls and returns in time order,
+tentatively applies each operation that is in progress, and backtracks when a read does not match the register.
+Histories are checked key by key, because linearizability is compositional.
 
-An operation that failed without having done anything is left out by the caller. One whose outcome is unknown may take
-place at any time after its call, or never: it has no end.
+The caller omits operations that failed without effect. An operation with an unknown outcome has no end: it may take
+effect at any time after its call, or never.
 """
 
 import dataclasses
@@ -16,10 +16,10 @@ READ, WRITE, CAS = "read", "write", "cas"
 
 @dataclasses.dataclass(frozen=True)
 class Operation:
-    """`begin` and `end` in seconds; `end` is infinite when the outcome is unknown.
+    """One operation. `begin` and `end` are in seconds; `end` is infinite if the outcome is unknown.
 
-    A read has `value`, what it saw. A write sets `value`. A compare-and-set changes `expected` to `value` and was
-    `done` or found something else.
+    A read returned `value`. A write sets `value`. A compare-and-set changes `expected` to `value`; `done` is false
+    if it found another value.
     """
 
     kind: str
@@ -31,7 +31,7 @@ class Operation:
 
 
 def step(operation, state):
-    """The register after the operation, or None when it could not have happened with that state."""
+    """Returns the new state as a 1-tuple, or None if the operation is impossible in `state`."""
     match operation.kind:
         case "read":
             return (state,) if state == operation.value else None
@@ -46,7 +46,7 @@ def step(operation, state):
 
 
 class _Event:
-    """A call or a return in a doubly linked list; a call knows its return."""
+    """A call or a return in a doubly linked list. A call's `back` points to its return."""
 
     __slots__ = ("back", "number", "operation", "previous", "next")
 
@@ -56,12 +56,12 @@ class _Event:
 
 
 def _events(history):
-    """The list of events in the order of time, behind a head."""
+    """Links the events in time order and returns the list's sentinel head."""
     entries = []
     for number, operation in enumerate(history):
         call, back = _Event(number, operation), _Event(number)
         call.back = back
-        # At the same time calls come first: nothing says that they did not overlap.
+        # At equal times calls sort first, because the operations may have overlapped.
         entries += [(operation.begin, 0, number, call), (operation.end, 1, number, back)]
     entries.sort(key=lambda entry: entry[:3])
     head = last = _Event(-1)
@@ -86,7 +86,7 @@ def _unlift(call):
 
 
 def is_linearizable(history, initial=None):
-    """Whether the operations on one register, which holds `initial` at first, fit together."""
+    """Whether the history of one register, whose first value is `initial`, is linearizable."""
     history = list(history)
     certain = sum(1 for operation in history if operation.end != math.inf)
     head = _events(history)
@@ -95,7 +95,7 @@ def is_linearizable(history, initial=None):
     event = head.next
     while left > 0:
         if event is None or event.operation is None:
-            # A return before its operation was taken: the last choice was wrong.
+            # Reached the return of an operation that was not applied: backtrack.
             if not stack:
                 return False
             call, state, taken = stack.pop()

@@ -1,19 +1,19 @@
-"""A network of namespaces on this machine, whose ways can be cut: one address an instance, all on one bridge.
+"""A network of Linux namespaces that can be partitioned: one address per instance, all on one bridge.
 
-Needs root and the `ip` of iproute2. A cut is a route into a black hole at the sending side, so it can go one way.
-A firewall, for which `nft` is needed, answers what it does not let through.
+It needs root and `ip` from iproute2. A cut is a blackhole route at the sender, so it can be one-way. The firewall,
+which needs `nft`, rejects packets with a reset instead of dropping them.
 """
 
 import os
 import shutil
 import subprocess
 
-# Private addresses that no other test run on the machine has: the number comes from the process.
+# A private subnet derived from the pid, so that concurrent test runs do not collide.
 _NET = f"10.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
 
 
 def why_not():
-    """Why there can be no such network here; None when there can."""
+    """Returns why network namespaces are unavailable on this machine, or None if they work."""
     if os.geteuid() != 0:
         return "network namespaces need root"
     if shutil.which("ip") is None:
@@ -27,7 +27,7 @@ def why_not():
 
 
 def why_no_firewall():
-    """Why hosts of such a network can have no firewall here; None when they can."""
+    """Returns why a firewall in a namespace is unavailable on this machine, or None if it works."""
     if shutil.which("nft") is None:
         return "a firewall needs the command nft (Debian package nftables)"
     reason = why_not()
@@ -72,24 +72,24 @@ class Network:
         return f"{_NET}.{host + 1}"
 
     def prefix(self, host):
-        """The words that run a command on a host."""
+        """Returns the command prefix that runs a program on a host."""
         return ["ip", "netns", "exec", self.namespaces[host]]
 
     def cut(self, sender, receiver):
-        """What `sender` sends to `receiver` is lost from now on."""
+        """Drops all packets from `sender` to `receiver`."""
         if (sender, receiver) not in self.cuts:
             _ip("route", "add", "blackhole", f"{self.address(receiver)}/32", namespace=self.namespaces[sender])
             self.cuts.add((sender, receiver))
 
     def part(self, group, others):
-        """Cuts all ways between two groups of hosts."""
+        """Drops all packets between two groups of hosts, in both directions."""
         for a in group:
             for b in others:
                 self.cut(a, b)
                 self.cut(b, a)
 
     def reject(self, host):
-        """From now on the host's firewall answers what other hosts send with resets. Clients get through."""
+        """Makes the host's firewall answer other hosts with TCP resets. Clients are not affected."""
         others = ", ".join(self.address(other) for other in range(len(self.namespaces)) if other != host)
         chain = f"type filter hook input priority 0; ip saddr {{ {others} }} meta l4proto tcp reject with tcp reset;"
         _run("nft", f"table ip picodata {{ chain in {{ {chain} }}; }}", namespace=self.namespaces[host])
@@ -101,7 +101,7 @@ class Network:
 
     def close(self):
         for i, namespace in enumerate(self.namespaces):
-            # The kernel removes the links of a deleted namespace later, when the next network may want their names.
+            # Delete the link explicitly: the kernel removes it lazily, and the next network may need its name.
             subprocess.run(["ip", "link", "del", f"{self.tag}o{i}"], capture_output=True)
             subprocess.run(["ip", "netns", "del", namespace], capture_output=True)
         subprocess.run(["ip", "link", "del", self.bridge], capture_output=True)

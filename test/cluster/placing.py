@@ -1,4 +1,4 @@
-"""What the tests of fullness, tiers and machines share."""
+"""Helpers for the tests of balancing, tiers and membership."""
 
 import itertools
 import threading
@@ -21,7 +21,7 @@ BY_TENANT = "CREATE TABLE t (tenant INT, id INT, body TEXT, PRIMARY KEY (tenant,
 
 
 def fill(db, rows, row_bytes, tenant=None):
-    """Rows with ids from 1 in the table t."""
+    """Inserts rows with ids from 1 into the table t."""
     db.eval(FILL, "t", 1, rows, row_bytes, tenant)
 
 
@@ -30,12 +30,12 @@ def work(db):
 
 
 def why(db, name, words):
-    """Waits until some work has these words in its reason."""
+    """Waits until the pending work item `name` has these words in its reason."""
     return wait_until(lambda: words in work(db)[name]["why"], f"'{name}' to say '{words}'", 60)
 
 
 def wait_rest(db, timeout_s=90):
-    """Waits until every wish is fulfilled."""
+    """Waits until the cluster has no pending work."""
 
     def is_at_rest():
         if left := work(db):
@@ -46,7 +46,8 @@ def wait_rest(db, timeout_s=90):
 
 
 def is_spread(db, replicasets=3):
-    """Whether so many replicasets have bytes within a tenth of one another, and no move is left."""
+    """Whether this many replicasets own buckets, their sizes are within 10% of each other, and no work is
+    pending."""
     status = db.status()
     sizes = [one["bytes"] or 0 for one in status["replicasets"] if one["buckets"]]
     is_even = max(sizes) - min(sizes) <= max(sum(sizes) / len(sizes) / 10, 50_000)
@@ -61,7 +62,7 @@ def join(cluster, **config):
 
 
 def add_tier(cluster, name, size, options="bucket_count = 70", **config):
-    """A tier with its instances, which are returned."""
+    """Creates a tier, starts its instances and returns them."""
     cluster[0].sql(f"CREATE TIER {name} WITH ({options})")
     instances = [join(cluster, tier=name, **config) for _ in range(size)]
     wait_rest(cluster[0])
@@ -70,7 +71,7 @@ def add_tier(cluster, name, size, options="bucket_count = 70", **config):
 
 
 def start_with_tier(cluster, size):
-    """Starts a cluster whose last instances are of the tier `eu`."""
+    """Starts a cluster whose last `size` instances belong to the tier `eu`."""
     founders, others = cluster[:-size], cluster[-size:]
     for instance in founders:
         instance.config["peers"] = [founder.address for founder in founders]
@@ -85,7 +86,7 @@ def start_with_tier(cluster, size):
 
 
 def stored(instance, table):
-    """The rows that lie on an instance, whether or not anybody is shown them."""
+    """Returns the rows in an instance's local space, including those hidden from queries."""
     return [row[1:] for row in instance.eval("return box.space[...]:select()", table)[0]]
 
 
@@ -94,7 +95,7 @@ def held_bytes(instance):
 
 
 class Loop(threading.Thread):
-    """Calls `step(number)` again and again during a `with` block, at whose end its error is raised."""
+    """Calls `step(number)` in a loop during a `with` block, and raises its error at the end of the block."""
 
     def __init__(self, step):
         super().__init__(daemon=True)

@@ -1,6 +1,6 @@
-"""Ports for test instances, which no two test processes on the machine hand out at the same time.
+"""Allocates ports for test instances, so that no two test processes on the machine use the same one.
 
-A port is taken by a lock on its byte of one file, which the kernel lets go of when the process ends, however it ends.
+A port is reserved by locking its byte in a shared file. The kernel releases the lock however the process exits.
 """
 
 import fcntl
@@ -10,7 +10,7 @@ import socket
 import tempfile
 
 FIRST = int(os.environ.get("PICODATA_TEST_PORT", "21000"))
-COUNT = 10000  # All below the ports that the kernel gives to outgoing connections.
+COUNT = 10000  # All below the kernel's ephemeral port range.
 
 _untried = iter(range(FIRST, FIRST + COUNT))
 
@@ -31,7 +31,7 @@ def _is_free(port):
 
 
 def take():
-    """A port that no process listens on and that stays ours until the process ends."""
+    """Returns a free port, which stays reserved until this process exits."""
     for port in _untried:
         try:
             fcntl.lockf(_lock_file(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)

@@ -1,7 +1,7 @@
-"""A PostgreSQL server of the test's own, to compare results with.
+"""A private PostgreSQL server to compare results with.
 
-Debian's, in a temporary folder, over a Unix socket, by an unprivileged user (PostgreSQL refuses to run as root), with
-the C locale so that texts order as bytes. It is gone with the process that started it.
+It runs Debian's build in a temporary folder, on a Unix socket, as an unprivileged user (PostgreSQL refuses to run as
+root), with the C locale so that strings sort as bytes. It dies with the process that started it.
 """
 
 import ctypes
@@ -25,7 +25,7 @@ _libc = ctypes.CDLL(None)
 
 
 def _programs():
-    """Debian keeps initdb and postgres in a folder by version."""
+    """Returns the folder with initdb and postgres of the newest installed version."""
     folders = sorted(pathlib.Path("/usr/lib/postgresql").glob("*/bin"), key=lambda p: int(p.parent.name))
     if not folders:
         raise RuntimeError("PostgreSQL is not installed: run `make deps`")
@@ -33,7 +33,7 @@ def _programs():
 
 
 def _as_user():
-    """Words for subprocess: another user when this is root."""
+    """Returns the subprocess options that switch to an unprivileged user when running as root."""
     return {"user": USER, "group": pwd.getpwnam(USER).pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
 
 
@@ -51,10 +51,10 @@ class Server:
         if os.getuid() == 0:
             os.chown(self.folder, pwd.getpwnam(USER).pw_uid, -1)
         options = {"cwd": self.folder, "env": {"PATH": os.environ["PATH"], "TZ": "UTC"}, **_as_user()}
-        made = [programs / "initdb", "-D", data, "-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C", "-N"]
-        subprocess.run(made, check=True, stdout=subprocess.DEVNULL, **options)
+        initdb = [programs / "initdb", "-D", data, "-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C", "-N"]
+        subprocess.run(initdb, check=True, stdout=subprocess.DEVNULL, **options)
         settings = {"listen_addresses": "", "unix_socket_directories": self.folder, "timezone": "UTC"}
-        # Small tables, and no power to lose.
+        # The tables are small, and durability does not matter.
         settings |= {"fsync": "off", "jit": "off"}
         words = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
         self.process = subprocess.Popen(
@@ -83,7 +83,7 @@ class Server:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def connect(self, schema=None):
-        """A session whose tables are in a schema of its own, which is made again."""
+        """Opens a session. With `schema`, that schema is recreated and becomes the search path."""
         connection = psycopg.connect(host=str(self.folder), user=USER, dbname="postgres", autocommit=True)
         _as_text(connection.adapters)
         connection.execute("SET client_min_messages = error")
@@ -95,7 +95,7 @@ class Server:
 
 
 def _as_text(adapters: adapt.AdaptersMap):
-    """Times as the server prints them, as our results have them too."""
+    """Returns times and JSON as the server's text, as picodata's results have them."""
     for name in ("date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb"):
         adapters.register_loader(name, TextLoader)
 
@@ -107,10 +107,11 @@ _PLACEMENT = re.compile(
 
 
 def run(connection, sql):
-    """Rows as tuples, or the number of rows changed. What only our dialect has, where rows are, is left out."""
+    """Runs a statement without picodata's placement clauses. Returns rows as tuples, or the number of rows
+    changed."""
     if re.match(r"\s*CREATE\s+TABLE", sql, re.IGNORECASE):
         sql = _PLACEMENT.sub("", sql)
     cursor = connection.cursor()
-    # Without parameters a percent sign is just one.
+    # Without parameters, psycopg treats a percent sign literally.
     cursor.execute(sql.encode())
     return cursor.fetchall() if cursor.description is not None else cursor.rowcount

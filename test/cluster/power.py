@@ -1,12 +1,12 @@
-"""Machines that lose power: what an instance's log was given shortly before never came to the disk."""
+"""Simulates a power loss, in which an instance's latest WAL writes never reach the disk."""
 
 
 class Power:
-    """Remembers how far the log of an instance was, and cuts off what came later."""
+    """Records the current size of an instance's WAL, so that later writes can be cut off."""
 
     def __init__(self, instance):
         self.instance = instance
-        # The instance goes by the id of the machine's start, which is another one after this.
+        # The instance detects a reboot by the machine's boot id, so remove the stored one.
         instance.eval("box.space._pico_marks:delete('machine')")
         self.sizes = {path.name: path.stat().st_size for path in self._files()}
 
@@ -14,7 +14,7 @@ class Power:
         return sorted((self.instance.folder / "data").glob("*.xlog"))
 
     def lose(self):
-        """Cuts the log once the process has ended. Returns how many bytes are lost."""
+        """Truncates the WAL after the process has exited. Returns the number of bytes lost."""
         lost = 0
         for path in self._files():
             kept = self.sizes.get(path.name, 0)

@@ -1,4 +1,4 @@
-"""What the tests of roles and tasks share: roles from a few lines of Lua, and errors by their names."""
+"""Helpers for the tests of roles and tasks: roles built from a few lines of Lua, and error codes by name."""
 
 import json
 import re
@@ -11,18 +11,19 @@ CODES = {
     name: int(number) for number, name in re.findall(r'= (\d+), "(\w+)"', (ROOT / "src/model/src/error.rs").read_text())
 }
 
-# `note` writes down what happened in a list outside the role, which `notes` reads.
+# `note` appends an event to a list outside the role's sandbox, which `notes` reads.
 PRELUDE = """local fiber, role = require('fiber'), {functions = {}, tasks = {}}
 local outside = getmetatable(_G).__index
 local function note(what) rawset(outside, NAME, rawget(outside, NAME) or {}) table.insert(outside[NAME], what) end
 local function me() return picodata.status().name end
 """
-# Ends the process as a defect in C would.
+# Exits the process as a crash in C would.
 CRASH = "require('ffi').cdef('void _exit(int);') require('ffi').C._exit(3)"
 
 
 def files(name, code="", version="1", more=None, **manifest):
-    """The files of a role whose `init.lua` fills the table `role`. VERSION in the code is its version."""
+    """Returns the files of a role whose `init.lua` fills the table `role`. VERSION in the code becomes its
+    version."""
     code = PRELUDE.replace("NAME", f"'notes_{name}'") + code.replace("VERSION", f"'{version}'") + "\nreturn role"
     return {"role.yaml": json.dumps({"name": name, "version": version, **manifest}), "init.lua": code, **(more or {})}
 
@@ -36,7 +37,7 @@ def notes(instance, role):
 
 
 def refusal(code, action, *args, **more):
-    """The message of the error with which an action has to fail."""
+    """Asserts that an action fails with the named error code, and returns the message."""
     with pytest.raises(tarantool.error.DatabaseError) as caught:
         action(*args, **more)
     assert caught.value.args[0] == CODES[code], caught.value
@@ -44,7 +45,7 @@ def refusal(code, action, *args, **more):
 
 
 class Client:
-    """A connection of its own, with the `call` and `sql` of an instance."""
+    """A separate connection, with the same `call` and `sql` methods as an instance."""
 
     def __init__(self, instance, user="admin", password=None):
         self.connection = instance.connect(user, password, timeout_s=90)
@@ -65,7 +66,7 @@ def user(instance, name, *grants):
 
 
 def submit(instance, task, key=None, *args, table="t", **options):
-    """Returns the id."""
+    """Submits a task and returns its id."""
     return instance.call("task.submit", order(task, key, *args, table=table, **options))["id"]
 
 
@@ -78,7 +79,7 @@ def order(task, key=None, *args, table="t", **options):
 
 
 def ended(instance, task_id):
-    """The task when it is over, whatever happens to the cluster meanwhile."""
+    """Waits until a task has finished and returns it, retrying through cluster faults."""
     return wait_until(lambda: instance.call("task.wait", task_id, {"timeout": 5}), "the end of a task", 60)
 
 
@@ -92,7 +93,7 @@ def wait_idle(instance, timeout_s=60):
 
 
 def keys_on(instance, replicaset, count, first=0):
-    """Keys of the table t that a replicaset owns."""
+    """Returns `count` keys of the table t that a replicaset owns."""
     ranges = instance.sql("SELECT first_bucket, last_bucket FROM _pico_bucket WHERE replicaset = ?", replicaset)
     buckets = ((key, instance.call("bucket_id", "t", key)) for key in range(first, first + 100 * count))
     keys = (key for key, bucket in buckets if any(low <= bucket <= high for low, high in ranges))

@@ -1,8 +1,8 @@
-"""How long it takes until writes go on: `python -m recovery --rounds 20` prints a table.
+"""Measures how long writes are unavailable after a fault: `python -m recovery --rounds 20` prints a table.
 
-Writes to one key begin each 5 ms on an instance that no fault strikes. What is measured is the time from the fault to
-the first acknowledgement of a write that began after it; for an instance that rejoins without data, from its start
-until it is in sync.
+An unaffected instance starts a write to one key every 5 ms. The figure is the time from the fault to the first
+acknowledgement of a write that began after it. For an instance that rejoins without data, it is the time from its
+start until it is in sync.
 """
 
 import argparse
@@ -37,7 +37,7 @@ BULK_ROWS = 1_000_000
 CHUNK_ROWS = 20_000
 SETTLE_S = 60
 WRITES_AT_REST = 600
-# Until a process has loaded the module.
+# The time that a process needs to load the module.
 PROCESS_START_S = 0.1
 
 
@@ -53,16 +53,16 @@ class Bench:
         self.cluster.wait_in_sync(SETTLE_S)
 
     def pick(self, leads=False):
-        """A master, which leads Raft too or is in another replicaset than the leader; a key of its replicaset, and an
-        instance outside of it to ask."""
+        """Returns a master, a key of its replicaset, and an instance outside it. With `leads` the master is also the
+        Raft leader; otherwise it is in another replicaset than the leader."""
         leader = self.cluster.leader()
         status = leader.status()
-        homes = {i["name"]: i["replicaset"] for i in status["instances"]}
-        name = next(r["name"] for r in status["replicasets"] if (r["name"] == homes[leader.name]) == leads)
+        replicaset_of = {i["name"]: i["replicaset"] for i in status["instances"]}
+        name = next(r["name"] for r in status["replicasets"] if (r["name"] == replicaset_of[leader.name]) == leads)
         if leads and self.cluster.master_of(name) is not leader:
             leader.call("switchover", name, leader.name)
         master = self.cluster.master_of(name)
-        asked = next(i for i in self.cluster if homes[i.name] != name and i is not leader)
+        asked = next(i for i in self.cluster if replicaset_of[i.name] != name and i is not leader)
         found = master.eval(
             """
             for id = 0, 999 do
@@ -72,7 +72,7 @@ class Bench:
         return master, found[0], asked
 
     def measure(self, fault, end, leads):
-        """Milliseconds from the fault to the first write that goes through."""
+        """Returns the milliseconds from the fault to the first successful write."""
         master, key, asked = self.pick(leads)
         asked.eval(LOAD, key)
         wait_until(lambda: asked.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
@@ -118,7 +118,7 @@ class Bench:
         return self.measure(cut, lambda master: self.net.heal(), leads)
 
     def switch_over(self):
-        """The longest pause of writes to a replicaset that hands over, and the errors of those that fail."""
+        """Returns the longest write pause during a switchover, and the errors of failed writes."""
         master, key, asked = self.pick()
         name = next(r["name"] for r in asked.status()["replicasets"] if r["master"] == master.name)
         asked.eval(LOAD, key)
@@ -133,7 +133,8 @@ class Bench:
         return max(b - a for a, b in itertools.pairwise(acks)) * 1e3, failed
 
     def kill_leader(self):
-        """The longest pause of writes to a replicaset that the leader is not in, and the errors of those that fail."""
+        """Kills the Raft leader. Returns the longest write pause in another replicaset, and the errors of failed
+        writes."""
         _, key, asked = self.pick()
         asked.eval(LOAD, key)
         wait_until(lambda: asked.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
@@ -154,8 +155,8 @@ def p99(taken):
 
 
 def rejoin(folder):
-    """Seconds from the start of an old master that has diverged until it is in sync, with a million rows; how long
-    others' writes took, in milliseconds, at rest, while its process starts, and from then on; how many fail."""
+    """Restarts a diverged old master with a million rows. Returns the seconds until it is in sync; the latencies of
+    other writes in milliseconds before, during and after its process start; and the number of failed writes."""
     cluster = Cluster(folder, 3, replication_factor=3, memtx_memory=512 << 20).start()
     try:
         asked = cluster[0]
@@ -204,8 +205,8 @@ def line(name, values):
     print(f"| {name} | {values[len(values) // 2]:.0f} ms | {values[-1]:.0f} ms | {len(values)} |", flush=True)
 
 
-def told(measured):
-    """How many writes failed, and why."""
+def format_failures(measured):
+    """Formats the number of failed writes and their errors."""
     errors = [error for _, failed in measured for error in failed]
     return "\n  ".join([str(len(errors)), *errors])
 
@@ -213,7 +214,9 @@ def told(measured):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=20)
-    parser.add_argument("--rejoins", type=int, default=5, help="how often an old master with a million rows comes back")
+    parser.add_argument(
+        "--rejoins", type=int, default=5, help="how many times an old master with a million rows rejoins"
+    )
     options = parser.parse_args()
     reason = network.why_not()
     net = None if reason else network.Network(6)
@@ -235,8 +238,8 @@ def main():
             line("planned switchover: longest pause", [pause for pause, _ in planned])
             leaders = [bench.kill_leader() for _ in range(options.rounds)]
             line("kill -9 of the Raft leader: longest pause elsewhere", [pause for pause, _ in leaders])
-            print("\nwrites that failed during a switchover:", told(planned))
-            print("writes that failed elsewhere:", told(leaders))
+            print("\nwrites that failed during a switchover:", format_failures(planned))
+            print("writes that failed elsewhere:", format_failures(leaders))
         finally:
             if cluster:
                 cluster.kill()
@@ -247,7 +250,7 @@ def main():
         rejoins = [rejoin(pathlib.Path(folder) / f"rejoin-{n}") for n in range(options.rejoins)]
         seconds = sorted(seconds for seconds, *_ in rejoins)
         print(f"an old master with a tail in sync again, 1M rows: {seconds[len(seconds) // 2]:.2f} s after its start")
-        # A few hundred writes each: the p99 of one alone would be that of two of them.
+        # Pool the runs: each has only a few hundred writes, so its own p99 would rest on two of them.
         at_rest, starting, running = (list(itertools.chain(*(r[part] for r in rejoins))) for part in (1, 2, 3))
         print(
             f"p99 of others' writes, {len(rejoins)} times: {p99(at_rest):.1f} ms at rest, "

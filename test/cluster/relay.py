@@ -1,5 +1,4 @@
-"""A relay in front of an instance that breaks connections while answers pass, so that they are lost, or holds up the
-rows that others pull from it."""
+"""A TCP relay in front of an instance. It can break connections so that responses are lost, or delay replication."""
 
 import contextlib
 import random
@@ -10,12 +9,12 @@ import threading
 import ports
 
 CHUNK_BYTES = 1 << 16
-# A packet whose header begins with the type SUBSCRIBE: from then on the connection is one that rows are pulled over.
+# A packet of type SUBSCRIBE, which marks its connection as a replication connection.
 SUBSCRIBE = re.compile(rb"\xce.{4}[\x81-\x8f]\x00\x42", re.DOTALL)
 
 
 class Gate(threading.Event):
-    """Holds up what comes by until it is set."""
+    """Blocks traffic while it is not set."""
 
     def __init__(self):
         super().__init__()
@@ -24,10 +23,12 @@ class Gate(threading.Event):
 
 
 class Relay:
-    """Listens on `address` and passes everything on to an instance's port. While `losing` is set, a connection is
-    broken each time that some hundreds of kilobytes, chosen at random, have been answered over all connections. While
-    `flowing` is not set, rows that are pulled wait, and their connections stay; while `acknowledging` is not set, the
-    acknowledgements do."""
+    """Listens on `address` and forwards everything to an instance's port.
+
+    While `losing` is set, a connection is broken after every few hundred kilobytes of responses, counted over all
+    connections. While `flowing` is clear, replicated rows are held back and their connections stay open. While
+    `acknowledging` is clear, the replicas' acknowledgements are held back.
+    """
 
     def __init__(self, port, seed=0):
         self.port, self.rng = port, random.Random(seed)
@@ -54,21 +55,23 @@ class Relay:
             except OSError:
                 client.close()
                 continue
-            pulls = threading.Event()
-            for source, target, answers in [(client, server, False), (server, client, True)]:
-                threading.Thread(target=self._pass_on, args=(source, target, answers, pulls), daemon=True).start()
+            is_replication = threading.Event()
+            for source, target, is_response in [(client, server, False), (server, client, True)]:
+                threading.Thread(
+                    target=self._pass_on, args=(source, target, is_response, is_replication), daemon=True
+                ).start()
 
-    def _pass_on(self, source, target, answers, pulls):
+    def _pass_on(self, source, target, is_response, is_replication):
         try:
             while data := source.recv(CHUNK_BYTES):
-                if pulls.is_set():
-                    gate = self.flowing if answers else self.acknowledging
+                if is_replication.is_set():
+                    gate = self.flowing if is_response else self.acknowledging
                     gate.wait()
                     if gate.is_lossy:
                         break
-                elif not answers and SUBSCRIBE.search(data):
-                    pulls.set()
-                if answers and self._is_lost(len(data)):
+                elif not is_response and SUBSCRIBE.search(data):
+                    is_replication.set()
+                if is_response and self._is_lost(len(data)):
                     break
                 target.sendall(data)
         except OSError:
@@ -89,7 +92,7 @@ class Relay:
             return True
 
     def lose_acknowledgements(self):
-        """Those that are held up, with their connections; later ones flow."""
+        """Drops the held acknowledgements together with their connections; later ones pass."""
         held, self.acknowledging = self.acknowledging, Gate()
         held.is_lossy = True
         held.set()

@@ -1,4 +1,4 @@
-"""The types of the results of SQL functions, operators and casts, as `test/compat/result-types-684f1fe.txt` has them.
+"""Result types of SQL functions, operators and casts, as recorded in `test/compat/result-types-684f1fe.txt`.
 
 A line has a pattern, and after two spaces each `operands -> type` that the commit accepted. Operands are the columns of
 `TABLE`, or literals.
@@ -39,7 +39,8 @@ ARGUMENTS = [
 
 
 def expression(pattern, operands):
-    """A call takes all operands in its one pair of braces; other patterns have a pair for each."""
+    """Fills a pattern: a call takes all operands in its single pair of braces, other patterns one operand per
+    pair."""
     return pattern.format(*operands) if pattern.count("{}") > 1 else pattern.format(", ".join(operands))
 
 
@@ -49,7 +50,7 @@ def types_of(instance, expressions):
 
 
 def recorded():
-    """Each pattern with the types of its expressions."""
+    """Yields each recorded pattern with the types of its expressions."""
     for line in FILE.read_text().splitlines():
         pattern, *cases = line.split("  ")
         cases = (case.rsplit(" -> ", 1) for case in cases)

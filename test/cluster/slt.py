@@ -6,9 +6,9 @@
     ----
     <one line a row, cells separated by blanks>
 
-`skipif ENGINE`, `onlyif ENGINE` (picodata or postgresql; also before `halt`) are heeded; lines that begin with # are
-comments. The files are run by picodata and by PostgreSQL: what both return alike is what the standard has, as far as we
-can tell. A message of `statement error` is ours; of PostgreSQL any error will do.
+`skipif ENGINE`, `onlyif ENGINE` (picodata or postgresql; also before `halt`) are obeyed; lines that begin with # are
+comments. The files are run by picodata and by PostgreSQL: where both agree, we take the result to be
+standard. The pattern of `statement error` applies to picodata; on PostgreSQL any error passes.
 
     python -m slt FILE...     writes PostgreSQL's results into the files, where a query has an empty expectation
 """
@@ -38,7 +38,7 @@ class Record:
 
 
 def parse(path, engine="picodata"):
-    """The records of a file that an engine is to run. A line that is none of the format raises ValueError."""
+    """Returns the records of a file that an engine runs. Raises ValueError for a malformed line."""
     lines = path.read_text().split("\n")
     records, at, skip = [], 0, False
     while at < len(lines):
@@ -87,7 +87,7 @@ def _split(block):
 
 
 def show(value):
-    """A cell as the files write it."""
+    """Formats a value as the files write it."""
     if value is None:
         return "NULL"
     if isinstance(value, bool):
@@ -117,7 +117,7 @@ def _cells_equal(found, expected, kind):
 
 
 def compare(record, rows):
-    """None when the rows are what the record expects, else what differs."""
+    """Returns None if the rows match the record, and a description of the difference otherwise."""
     found = [[show(cell) for cell in row] for row in rows]
     if record.sort == "valuesort":
         found = [[cell] for cell in sorted(cell for row in found for cell in row)]
@@ -138,18 +138,18 @@ def compare(record, rows):
 
 
 def tables_made(records):
-    """Names that the file's CREATE TABLE statements mention, for cleaning up after it."""
-    made = (
+    """Returns the names in the file's CREATE TABLE statements, for cleaning up afterwards."""
+    matches = (
         re.match(r"\s*CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(\"[^\"]+\"|\w+)", r.sql, re.IGNORECASE)
         for r in records
     )
-    return sorted({match[1] for match in made if match})
+    return sorted({match[1] for match in matches if match})
 
 
-def complete(path, ask):
-    """Fills the empty expectations of a file with results; `ask` gives the rows of a query."""
+def complete(path, execute):
+    """Fills the empty expectations of a file with results; `execute` returns the rows of a record."""
     lines = path.read_text().split("\n")
-    answers = [(record, ask(record)) for record in parse(path, "postgresql")]
+    answers = [(record, execute(record)) for record in parse(path, "postgresql")]
     for record, rows in reversed(answers):
         end = record.line + record.sql.count("\n") + 1
         if record.kind == "query" and lines[end : end + 1] != ["----"]:
@@ -165,7 +165,7 @@ def main(paths):
         for path in map(pathlib.Path, paths):
             connection = server.connect("completion")
 
-            def ask(record, connection=connection):
+            def execute(record, connection=connection):
                 try:
                     return postgres.run(connection, record.sql)
                 except postgres.psycopg.Error as error:
@@ -173,7 +173,7 @@ def main(paths):
                         print(f"{record}: {error}")
                     return []
 
-            complete(path, ask)
+            complete(path, execute)
     finally:
         server.stop()
 

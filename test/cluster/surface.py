@@ -1,6 +1,6 @@
-"""What earlier commits offered to programs, as the surface files in `test/compat` list it.
+"""The public interface of earlier commits, as listed in the surface files in `test/compat`.
 
-A line has a kind, a name and notes, with two spaces between them. A later file has only what is new.
+A line has a kind, a name and notes, separated by two spaces. A later file lists only additions.
 """
 
 import collections
@@ -12,7 +12,7 @@ FILES = ["surface.txt", "surface-684f1fe.txt"]
 
 
 def lines_of(*files):
-    """The names and notes by their kind."""
+    """Returns the (name, notes) pairs of the files, grouped by kind."""
     lines = collections.defaultdict(list)
     for file in files:
         for line in (FOLDER / file).read_text().splitlines():

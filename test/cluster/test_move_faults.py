@@ -133,8 +133,7 @@ def test_a_move_restarts_after_its_destination_fails(workshop, fault):
                 late.kill()
                 late.start()
             else:
-                # Pause it until it is marked offline; the buckets that it already owns are readable again
-                afterwards.
+                # Pause it until it is marked offline; the buckets that it already owns are readable again later.
                 late.pause()
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()

@@ -147,8 +147,7 @@ def test_a_query_is_cancelled_by_its_id_from_any_instance(loaded, text):
     assert_nothing_open(loaded)
 
 
-# Cancels the fiber that runs a statement. The statement is then no longer listed, so no other client could cancel
-it.
+# Cancels the fiber that runs a statement. It is then no longer listed, so no other client could cancel it.
 CANCEL_CALLER = """
     local fiber, picodata = require('fiber'), require('picodata')
     local asked = fiber.new(picodata.sql, ..., {}, {timeout = 3600})

@@ -20,7 +20,7 @@ ROUND_TRIP += ["SET TIER default", "DROP RULE west"]
 
 @pytest.fixture(scope="module")
 def tiers(shared_workshop):
-    """Two replicasets in the first tier and two in `eu`, which has another number of buckets."""
+    """Two replicasets in the default tier and two in `eu`, which has a different bucket count."""
     cluster = shared_workshop.cluster(2, bucket_count=300).start()
     add_tier(cluster, "eu", 2, "bucket_count = 70000, inside = 'region=eu'", labels={"region": "eu"})
     return cluster

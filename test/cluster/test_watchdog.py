@@ -159,8 +159,7 @@ def test_only_the_role_that_holds_the_memory_is_reloaded_and_freed(small):
 
 
 def test_signals_and_limits_of_newer_tarantools_are_respected(workshop, monkeypatch):
-    # Those versions limit a fiber's slice and have a SIGURG handler. The handler here exits with the signal's
-    number.
+    # Those versions limit a fiber's slice and have a SIGURG handler. This one exits with the signal's number.
     before = """local ffi, fiber = require('ffi'), require('fiber')
     ffi.cdef('void *signal(int, void *); void _exit(int);')
     ffi.C.signal(23, ffi.cast('void *', ffi.C._exit))

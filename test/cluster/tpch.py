@@ -1,6 +1,6 @@
-"""TPC-H: its tables, its data (made by tpchgen-cli), its 22 queries, on our clusters, on PostgreSQL and on DuckDB.
+"""Generates TPC-H data with tpchgen-cli, and loads and queries it on picodata, PostgreSQL and DuckDB.
 
-The definitions and queries are in test/tpch, written once for all of them.
+The table definitions and the 22 queries are in test/tpch, shared by all three.
 """
 
 import concurrent.futures
@@ -22,29 +22,29 @@ FOLDER = ROOT / "test" / "tpch"
 DECIMAL_EXTENSION = 1
 ROWS_A_CALL = 4000
 INDEX_TIMEOUT_S = 600
-# The indexes of ours and of PostgreSQL, which reads whole tables for each row outside of a subquery without them.
+# Indexes for picodata and PostgreSQL. Without them PostgreSQL scans whole tables for each outer row of a subquery.
 FOREIGN_KEYS = ["lineitem (l_partkey, l_suppkey)", "orders (o_custkey)", "partsupp (ps_suppkey)"]
-# Processes that load side by side.
+# The number of processes that load in parallel.
 PARTS = 2
 
 
 def statements():
-    """The CREATE TABLE statements by their tables."""
+    """Returns the CREATE TABLE statements by table name."""
     text = re.sub(r"^--.*\n", "", (FOLDER / "schema.sql").read_text(), flags=re.MULTILINE)
-    made = [statement.strip() for statement in text.split(";") if statement.strip()]
-    return {re.match(r"CREATE TABLE (\w+)", statement)[1]: statement for statement in made}
+    definitions = [statement.strip() for statement in text.split(";") if statement.strip()]
+    return {re.match(r"CREATE TABLE (\w+)", statement)[1]: statement for statement in definitions}
 
 
 def queries(scale):
-    """The 22 texts by their numbers."""
+    """Returns the 22 queries by number."""
     texts = {int(path.stem[1:]): path.read_text() for path in sorted(FOLDER.glob("q*.sql"))}
     texts = {number: re.sub(r"^--.*\n", "", text).strip() for number, text in texts.items()}
-    # A share of a whole that grows with the scale.
+    # This threshold is a fraction of a total that grows with the scale.
     return {number: text.replace(":fraction", f"{0.0001 / scale:.10f}") for number, text in texts.items()}
 
 
 def generate(folder, scale):
-    """Writes each table into a file of the folder, as CSV with a line of names."""
+    """Writes each table to a CSV file with a header in the folder."""
     program = pathlib.Path(sys.executable).with_name("tpchgen-cli")
     words = ["csv", "-s", str(scale), "--output-dir", str(folder)]
     subprocess.run([program, *words], check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -56,7 +56,7 @@ def _file(folder, table):
 
 @functools.lru_cache(maxsize=1 << 16)
 def _decimal(text):
-    """A decimal with two digits after the point, as Tarantool stores it."""
+    """Encodes a decimal with two digits after the point in Tarantool's format."""
     whole, _, part = text.lstrip("-").partition(".")
     digits = (whole + part.ljust(2, "0")).lstrip("0") or "0"
     digits = digits if len(digits) % 2 else "0" + digits
@@ -64,18 +64,18 @@ def _decimal(text):
 
 
 def _converters(statement):
-    """For each column the function from its text to a value that needs no further conversion."""
-    made = []
+    """Returns, for each column, the function that converts a CSV cell to its stored form, or None."""
+    converters = []
     for kind, length in re.findall(r"\b\w+ (INTEGER|BIGINT|DECIMAL|DATE|CHAR|VARCHAR)\b(?:\((\d+))?", statement):
         if kind in ("INTEGER", "BIGINT"):
-            made.append(int)
+            converters.append(int)
         elif kind == "DECIMAL":
-            made.append(_decimal)
+            converters.append(_decimal)
         elif kind == "CHAR":
-            made.append(None if length == "1" else _padded(int(length)))
+            converters.append(None if length == "1" else _padded(int(length)))
         else:
-            made.append(None)
-    return made
+            converters.append(None)
+    return converters
 
 
 def _padded(length):
@@ -83,7 +83,7 @@ def _padded(length):
 
 
 def _load_part(address, statement, table, path, part):
-    """Every `PARTS`th call's rows of a file, beginning with number `part`; returns how many."""
+    """Loads every `PARTS`th batch of a file, starting with batch `part`. Returns the number of rows."""
     connection = connect(*address, timeout_s=120)
     converters = _converters(statement)
     count = 0
@@ -102,22 +102,22 @@ def _load_part(address, statement, table, path, part):
 
 
 def _row(converters, cells):
-    return [cell if of is None else of(cell) for of, cell in zip(converters, cells, strict=True)]
+    return [cell if convert is None else convert(cell) for convert, cell in zip(converters, cells, strict=True)]
 
 
 def load(cluster, folder):
-    """Makes the tables and fills them from the files of a folder; returns the number of rows of each."""
-    made, counts = statements(), dict.fromkeys(statements(), 0)
-    for statement in made.values():
+    """Creates the tables and loads them from the files in a folder. Returns the row count of each."""
+    definitions, counts = statements(), dict.fromkeys(statements(), 0)
+    for statement in definitions.values():
         cluster[0].sql(statement)
     addresses = [(instance.host, instance.port) for instance in cluster]
     context = multiprocessing.get_context("fork")
     with concurrent.futures.ProcessPoolExecutor(PARTS, context) as pool:
         work = {
             pool.submit(
-                _load_part, addresses[part % len(addresses)], made[table], table, _file(folder, table), part
+                _load_part, addresses[part % len(addresses)], definitions[table], table, _file(folder, table), part
             ): table
-            for table in made
+            for table in definitions
             for part in range(PARTS)
         }
         for done in concurrent.futures.as_completed(work):
@@ -128,7 +128,7 @@ def load(cluster, folder):
 
 
 def load_postgresql(connection, folder):
-    """Makes and fills the tables in a database of PostgreSQL, whose planner then gathers its statistics."""
+    """Creates and loads the tables in PostgreSQL, then gathers planner statistics."""
     for table, statement in statements().items():
         postgres.run(connection, statement)
         with (
@@ -143,7 +143,7 @@ def load_postgresql(connection, folder):
 
 
 def load_duckdb(connection, folder):
-    """Makes and fills the tables in DuckDB."""
+    """Creates and loads the tables in DuckDB."""
     for table, statement in statements().items():
         connection.execute(re.sub(r"\s+DISTRIBUTED\s+(GLOBALLY|BY\s*\([^)]*\))", "", statement))
         connection.execute(f"COPY {table} FROM '{_file(folder, table)}' (FORMAT csv, HEADER)")
@@ -154,13 +154,13 @@ def _cell_difference(ours, theirs):
     if not (isinstance(ours, numbers) and isinstance(theirs, numbers)):
         return ours != theirs
     ours, theirs = decimal.Decimal(str(ours)), decimal.Decimal(str(theirs))
-    # A quotient has as many digits as each of us pleases; a sum has all of them.
+    # The scale of a quotient differs between systems; sums must match exactly.
     places = max(ours.as_tuple().exponent, theirs.as_tuple().exponent)
     return abs(ours - theirs) > (decimal.Decimal((0, (1,), places)) if places < -4 else 0)
 
 
 def difference(ours, theirs):
-    """What differs between two results, or None."""
+    """Returns a description of the difference between two results, or None."""
     if len(ours) != len(theirs):
         return f"{len(ours)} rows, not {len(theirs)}"
     for number, (left, right) in enumerate(zip(ours, theirs, strict=True)):

@@ -1,4 +1,4 @@
-"""Readers and writers that go on while a test does something to the cluster."""
+"""Background readers and writers that run while a test changes the cluster."""
 
 import threading
 import time
@@ -9,7 +9,7 @@ RETRYABLE = {20201, 20300, 20301, 20302, 20303, 20304, 20305, 20306}
 
 
 class Worker(threading.Thread):
-    """Repeats one action until it is told to stop; what goes wrong ends it and is kept."""
+    """Repeats an action until stopped. An exception stops it and is kept in `failure`."""
 
     def __init__(self, action):
         super().__init__(daemon=True)
@@ -32,7 +32,7 @@ class Worker(threading.Thread):
 
 
 def retrying(action):
-    """Runs an action that may meet a time without a master or with a locked bucket, as its error codes allow."""
+    """Runs an action, retrying for up to 10 seconds on transient errors such as no master or a locked bucket."""
     deadline = time.monotonic() + 10
     while True:
         try:

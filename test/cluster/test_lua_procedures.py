@@ -233,7 +233,7 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
     [
         ("CREATE PROCEDURE bad() LANGUAGE lua AS $$ return + $$", "bad:1:"),
         ('CREATE PROCEDURE bad("end" INT) LANGUAGE lua AS $$ $$', "can not be a local"),
-        ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE accounts (b) AS $$ $$", "no parameter"),
+        ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE accounts (b) AS $$ $$", "not a parameter"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE accounts () AS $$ $$", "takes a parameter for each"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE rates (a) AS $$ $$", "is global"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE nothing (a) AS $$ $$", "no table"),

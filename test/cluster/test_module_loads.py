@@ -70,7 +70,7 @@ def test_help_lists_every_function(tmp_path):
 
 def test_help_lists_every_start_option(tmp_path):
     done = tarantool("print(require('picodata').help('start')) os.exit(0)", tmp_path)
-    for option in ["name (required)", "join_timeout (no end)", "bucket_count (3000)"]:
+    for option in ["name (required)", "join_timeout (no limit)", "bucket_count (3000)"]:
         assert f"    {option}\n" in done.stdout, done.stdout + done.stderr
 
 

@@ -54,7 +54,7 @@ def assert_serves(cluster):
         ({"peers": [3301]}, ["peers", "one address, or a list of them"]),
         ({"peers": []}, ["peers", "addresses"]),
         ({"peers": ["nowhere"]}, ["peers", "nowhere", "127.0.0.1:3301"]),
-        ({"replication_factor": 0}, ["replication_factor", "can not be 0"]),
+        ({"replication_factor": 0}, ["replication_factor", "cannot be 0"]),
         ({"bucket_count": 10_000_000}, ["bucket_count"]),
         ({"bucket_count": 1.5}, ["bucket_count", "integer"]),
         ({"name": "a b"}, ["name"]),

@@ -238,8 +238,8 @@ def test_tasks_relocate_with_their_table_after_it_is_renamed(tiers):
 BAD = [
     ("ALTER TABLE k ADD RULE x WHERE v = 1 IN TIER eu", "INVALID_STATEMENT", '"v" is not in the sharding key'),
     ("ALTER TABLE k ADD RULE x WHERE id BETWEEN 9 AND 20 IN TIER eu", "INVALID_STATEMENT", 'overlaps rule "low"'),
-    ("ALTER TABLE k ADD RULE x WHERE id > 30 AND id < 20 IN TIER eu", "INVALID_STATEMENT", "no row meets"),
-    ("ALTER TABLE k ADD RULE x WHERE id IN (11, NULL) IN TIER eu", "INVALID_STATEMENT", "no key"),
+    ("ALTER TABLE k ADD RULE x WHERE id > 30 AND id < 20 IN TIER eu", "INVALID_STATEMENT", "no row can satisfy"),
+    ("ALTER TABLE k ADD RULE x WHERE id IN (11, NULL) IN TIER eu", "INVALID_STATEMENT", "not a valid key"),
     ("ALTER TABLE k ADD RULE x WHERE id = 10.5 IN TIER eu", "INVALID_STATEMENT", "10.5"),
     ("ALTER TABLE k ADD RULE x WHERE id = v IN TIER eu", "INVALID_STATEMENT", "not a literal"),
     ("ALTER TABLE k ADD RULE x WHERE id <> 1 IN TIER eu", "SYNTAX", "BETWEEN"),

@@ -1,4 +1,4 @@
-//! `host:port`, as configured and as instances know one another by.
+//! The `host:port` address of an instance, used in the configuration and between instances.
 
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::str::FromStr;
 
-/// A TCP address. The order is that of its parts and decides which of several candidates bootstraps a cluster.
+/// A TCP address. Addresses are ordered by host, then port; the smallest candidate bootstraps a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Address {
@@ -22,13 +22,13 @@ impl Address {
         self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
-    /// Whether the address means 'all interfaces', which is no address that others could connect to.
+    /// Whether the address means "all interfaces", so that others cannot connect to it.
     pub fn is_unspecified(&self) -> bool {
         self.host == "*" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
-    /// The other members, those behind this one first: where only some are told or asked, each instance begins with
-    /// another one.
+    /// Returns the other members, starting after this address and wrapping around. If only the first few are contacted,
+    /// each instance then picks different ones.
     pub fn others<'a>(&'a self, members: &'a BTreeSet<Address>) -> impl Iterator<Item = &'a Address> {
         members.range((Excluded(self), Unbounded)).chain(members.range(..self))
     }
@@ -61,8 +61,8 @@ impl TryFrom<String> for Address {
 impl FromStr for Address {
     type Err = Error;
 
-    /// Reads `127.0.0.1:3301`, `db1.example.com:3301`, `[::1]:3301`. An IPv6 address gets its canonical form, in small
-    /// letters: Tarantool reads no other.
+    /// Parses `127.0.0.1:3301`, `db1.example.com:3301` or `[::1]:3301`. An IPv6 address is converted to its canonical
+    /// lower-case form, the only one that Tarantool accepts.
     fn from_str(text: &str) -> Result<Self> {
         if let Some((_, address)) = text.rsplit_once('@') {
             let message = format!("\"...@{address}\" is not an address: it begins with a user");
@@ -80,12 +80,12 @@ impl FromStr for Address {
         if host.contains(':') || host.starts_with('[') {
             let bare = host.strip_prefix('[').map_or(Some(host), |rest| rest.strip_suffix(']'));
             let ip = bare.and_then(|bare| bare.parse::<IpAddr>().ok());
-            let host = ip.ok_or_else(|| bad("the host is no IPv6 address"))?.to_string();
+            let host = ip.ok_or_else(|| bad("the host is not an IPv6 address"))?.to_string();
             return Ok(Self { host, port });
         }
         let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '*');
         if host.is_empty() || host.len() > 253 || !host.chars().all(fits) {
-            return Err(bad("the host is missing or has characters that no host name has"));
+            return Err(bad("the host is missing or contains invalid characters"));
         }
         Ok(Self { host: host.to_owned(), port })
     }
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_others_begin_behind_oneself() {
+    fn other_members_are_listed_starting_after_this_address() {
         let members: BTreeSet<Address> = (1..5).map(|port| format!("a:{port}").parse().unwrap()).collect();
         let ports = |me: &str| {
             let me: Address = me.parse().unwrap();
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_and_written() {
+    fn addresses_are_parsed_and_formatted() {
         for text in ["127.0.0.1:3301", "[::1]:3301", "db-1.example.com:1", "localhost:65535"] {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), text);
         }

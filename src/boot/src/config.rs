@@ -1,7 +1,6 @@
-//! The table given to `picodata.start`, read from MessagePack and checked whole before anything happens.
+//! Decodes and validates the options of `picodata.start` before anything else happens.
 //!
-//! Every key is known here with its type, default and bounds; the table `KEYS` is also what `picodata.help('start')`
-//! prints.
+//! Every key's type, default and limits are defined here. `picodata.help('start')` prints the table `KEYS`.
 
 use crate::address::Address;
 use crate::yaml;
@@ -10,7 +9,7 @@ use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
 use std::collections::BTreeMap;
 
-/// A checked configuration.
+/// The validated options of `picodata.start`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     pub name: String,
@@ -22,11 +21,11 @@ pub struct Config {
     pub tier: String,
     pub failure_domain: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
-    /// The dead instance whose place this one takes when it joins.
+    /// The dead instance that this one replaces when it joins.
     pub replaces: Option<String>,
-    /// The tier's replication factor, only heeded when this instance bootstraps the cluster.
+    /// The tier's replication factor, used only when this instance bootstraps the cluster.
     pub replication_factor: u8,
-    /// The tier's number of buckets, only heeded when this instance bootstraps the cluster.
+    /// The tier's number of buckets, used only when this instance bootstraps the cluster.
     pub bucket_count: u32,
     pub admin_password: Option<String>,
     pub cluster_secret: String,
@@ -35,21 +34,21 @@ pub struct Config {
     /// A file name or a pipe, as Tarantool's `log`; None for standard error.
     pub log: Option<String>,
     pub log_level: u8,
-    /// The audit file, a named pipe too; a relative name is one in the data folder.
+    /// The audit file or named pipe; a relative path is resolved in the data folder.
     pub audit: Option<String>,
     /// Threads that plan and run SQL.
     pub sql_threads: u8,
     pub join_timeout_s: f64,
 }
 
-/// When a write counts as written: handed to the operating system, or on the disk.
+/// The durability of a write: passed to the operating system, or synced to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalMode {
     Write,
     Fsync,
 }
 
-/// A key of the configuration: its name, what it takes, and what happens without it.
+/// The description of an option: its name, its accepted values, and its default.
 pub struct Key {
     pub name: &'static str,
     pub takes: &'static str,
@@ -64,7 +63,7 @@ pub const KEYS: &[Key] = &[
         takes: "the cluster's name; an instance never joins one of another name",
         default: "'demo'",
     },
-    Key { name: "data_dir", takes: "the folder for this instance's data; made when missing", default: "the name" },
+    Key { name: "data_dir", takes: "the folder for this instance's data; created if missing", default: "the name" },
     Key { name: "listen", takes: "the address to listen on", default: "'127.0.0.1:3301'" },
     Key { name: "advertise", takes: "the address that others reach it by", default: "listen" },
     Key { name: "peers", takes: "one address, or a list of them, to find the cluster by", default: "{advertise}" },
@@ -74,7 +73,7 @@ pub const KEYS: &[Key] = &[
     Key { name: "replaces", takes: "the name of a dead instance whose place this one takes", default: "none" },
     Key {
         name: "replication_factor",
-        takes: "instances a replicaset, 1 to 31, when this instance bootstraps",
+        takes: "instances per replicaset, 1 to 31, when this instance bootstraps",
         default: "1",
     },
     Key {
@@ -82,10 +81,10 @@ pub const KEYS: &[Key] = &[
         takes: "buckets of the tier, 1 to 1000000, when this instance bootstraps",
         default: "3000",
     },
-    Key { name: "admin_password", takes: "the password of the user admin", default: "none: admin can not log in" },
+    Key { name: "admin_password", takes: "the password of the user admin", default: "none: admin cannot log in" },
     Key {
         name: "cluster_secret",
-        takes: "what instances know one another by",
+        takes: "the secret with which instances authenticate each other",
         default: "the cluster's name, on loopback only",
     },
     Key {
@@ -98,19 +97,19 @@ pub const KEYS: &[Key] = &[
     Key { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
     Key { name: "audit", takes: "a file name", default: "none" },
     Key { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
-    Key { name: "join_timeout", takes: "seconds to go on looking for the cluster before giving up", default: "no end" },
+    Key { name: "join_timeout", takes: "seconds to search for the cluster before giving up", default: "no limit" },
 ];
 
-/// Keys whose values are in no message.
+/// Keys whose values must not appear in messages.
 const SECRETS: [&str; 2] = ["admin_password", "cluster_secret"];
 const NAME_BYTES_MAX: usize = 63;
 const PEERS_MAX: usize = 1000;
-/// The most that Tarantool takes as `memtx_memory`.
+/// The largest `memtx_memory` that Tarantool accepts.
 const MEMTX_BYTES_MAX: i64 = 4_398_046_510_080;
 /// Tarantool's names of the log levels, from 0.
 const LOG_LEVELS: [&str; 8] = ["fatal", "syserror", "error", "crit", "warn", "info", "verbose", "debug"];
 
-/// Reads values by key, remembering which were asked for.
+/// The decoded options that have not been read yet, by key.
 struct Table {
     values: BTreeMap<String, Item>,
 }
@@ -122,9 +121,9 @@ enum Item {
 }
 
 impl Config {
-    /// Reads the options map. `processors` is what `sql_threads` defaults to.
+    /// Reads the options map. `processors` is the default of `sql_threads`.
     ///
-    /// Errors: `Config`, naming the key and what it takes.
+    /// Errors: `Config`, naming the key and its accepted values.
     pub fn read(options: &[u8], processors: usize) -> Result<Self> {
         let mut table = Table::read(options)?;
         let name = table.string("name")?.ok_or_else(|| wrong("name", "is missing"))?;
@@ -135,12 +134,12 @@ impl Config {
         let advertise = match table.address("advertise")? {
             Some(address) => address,
             None if listen.is_unspecified() => {
-                return Err(wrong("advertise", "is needed when listen is an address that others can not connect to"));
+                return Err(wrong("advertise", "is needed when listen is an address that others cannot connect to"));
             }
             None => listen.clone(),
         };
         if advertise.is_unspecified() {
-            return Err(wrong("advertise", "is an address that others can not connect to"));
+            return Err(wrong("advertise", "is an address that others cannot connect to"));
         }
         let peers = table.addresses("peers")?.unwrap_or_else(|| vec![advertise.clone()]);
         let admin_password = table.string("admin_password")?;
@@ -180,7 +179,7 @@ impl Config {
     }
 }
 
-/// An address that other machines reach needs passwords that are not guessable.
+/// Requires explicit passwords if the listen address is reachable from other machines.
 fn check_safety(listen: &Address, admin_password: Option<&str>, secret: Option<&str>) -> Result<()> {
     for (key, value) in [("admin_password", admin_password), ("cluster_secret", secret)] {
         match value {
@@ -199,7 +198,7 @@ fn check_name(key: &str, name: &str) -> Result<()> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(fits) {
         return Err(wrong(
             key,
-            &format!("is 1 to {NAME_BYTES_MAX} of a-z, A-Z, 0-9, '_', '-' and '.', not \"{name}\""),
+            &format!("must be 1 to {NAME_BYTES_MAX} characters from a-z, A-Z, 0-9, '_', '-' and '.', not \"{name}\""),
         ));
     }
     Ok(())
@@ -223,9 +222,8 @@ impl Table {
             return Ok(Self { values });
         }
         for _ in 0..reader.map_len().map_err(not_a_table)? {
-            let key = reader
-                .str()
-                .map_err(|_| Error::new(Code::Config, "picodata.start: the keys of the options are strings"))?;
+            let key =
+                reader.str().map_err(|_| Error::new(Code::Config, "picodata.start: option names must be strings"))?;
             let Some(known) = KEYS.iter().find(|k| k.name == key) else {
                 let error = Error::new(Code::Config, format!("picodata.start: there is no option \"{key}\""));
                 return Err(match nearest(key, KEYS.iter().map(|k| k.name)) {
@@ -260,24 +258,22 @@ impl Table {
         match self.scalar(key) {
             None => Ok(None),
             Some(Value::Text(text)) => Ok(Some(text)),
-            Some(_) if SECRETS.contains(&key) => {
-                Err(wrong(key, "is a string, not a value of another type").with_hint("write it in quotes"))
-            }
-            Some(other) => Err(wrong(key, &format!("is a string, not {other}"))),
+            Some(_) if SECRETS.contains(&key) => Err(wrong(key, "must be a string").with_hint("write it in quotes")),
+            Some(other) => Err(wrong(key, &format!("must be a string, not {other}"))),
         }
     }
 
-    /// The name of a file or folder. `~` means something to a shell only.
+    /// Reads a file or folder path. Refuses `~`, which only a shell expands.
     fn path(&mut self, key: &str) -> Result<Option<String>> {
         let path = self.string(key)?;
         match path {
-            Some(path) if path == "~" || path.starts_with("~/") => Err(wrong(key, &format!("can not be {path}"))
+            Some(path) if path == "~" || path.starts_with("~/") => Err(wrong(key, &format!("cannot be {path}"))
                 .with_hint("write the home folder in full; a folder that is called ~ is ./~")),
             path => Ok(path),
         }
     }
 
-    /// A value that may be written as a string, as all in a YAML file are.
+    /// Reads a number that may be written as a string, as all values in a YAML file are.
     fn number(&mut self, key: &str) -> Option<Value> {
         let value = self.scalar(key)?;
         let Value::Text(text) = &value else { return Some(value) };
@@ -294,10 +290,10 @@ impl Table {
             None => return Ok(None),
             Some(Value::Integer(i)) => i,
             Some(Value::Double(d)) if d.fract() == 0.0 && d.abs() < 1e15 => d as i64,
-            Some(other) => return Err(wrong(key, &format!("is an integer, not {other}"))),
+            Some(other) => return Err(wrong(key, &format!("must be an integer, not {other}"))),
         };
         if !(min..=max).contains(&number) {
-            return Err(wrong(key, &format!("can not be {number}")));
+            return Err(wrong(key, &format!("cannot be {number}")));
         }
         Ok(Some(number))
     }
@@ -307,7 +303,7 @@ impl Table {
             None => Ok(None),
             Some(Value::Integer(i)) if i > 0 => Ok(Some(i as f64)),
             Some(Value::Double(d)) if d > 0.0 => Ok(Some(d)),
-            Some(other) => Err(wrong(key, &format!("is a positive number of seconds, not {other}"))),
+            Some(other) => Err(wrong(key, &format!("must be a positive number of seconds, not {other}"))),
         }
     }
 
@@ -318,7 +314,7 @@ impl Table {
     fn addresses(&mut self, key: &str) -> Result<Option<Vec<Address>>> {
         let Some(Item::Strings(texts)) = self.values.remove(key) else { return Ok(None) };
         if texts.is_empty() || texts.len() > PEERS_MAX {
-            return Err(wrong(key, &format!("has 1 to {PEERS_MAX} addresses, not {}", texts.len())));
+            return Err(wrong(key, &format!("must have 1 to {PEERS_MAX} addresses, not {}", texts.len())));
         }
         let mut addresses: Vec<Address> =
             texts.iter().map(|text| text.parse().map_err(|e| in_key(key, e))).collect::<Result<_>>()?;
@@ -334,7 +330,7 @@ impl Table {
         }
     }
 
-    /// Every key that `read` let in must have been asked for: a key of `KEYS` that nothing reads is our defect.
+    /// Checks that every option was read. A key in `KEYS` that nothing reads is a bug.
     fn finish(self) -> Result<()> {
         match self.values.into_keys().next() {
             None => Ok(()),
@@ -347,7 +343,7 @@ fn in_key(key: &str, error: Error) -> Error {
     Error { message: format!("picodata.start: {key}: {}", error.message), ..error }
 }
 
-/// `512M`, `1.5 GB`, `2GiB`. All units are powers of 1024, as in PostgreSQL.
+/// Parses a size such as `512M`, `1.5 GB` or `2GiB`. All units are powers of 1024, as in PostgreSQL.
 fn size_in_bytes(text: &str) -> Option<i64> {
     let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
     let unit = unit.to_ascii_lowercase();
@@ -457,21 +453,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_option_and_the_fault() {
         let with = |key, value| refused(&[("name", text("i1")), (key, value)]);
         assert!(with("lisen", text("x")).contains("did you mean \"listen\"?"));
         assert!(with("listen", text("nowhere")).contains("listen: \"nowhere\" is not an address"));
-        assert!(with("listen", Value::Integer(3301)).contains("listen is a string"));
-        assert!(with("replication_factor", Value::Integer(0)).contains("can not be 0"));
-        assert!(with("replication_factor", text("two")).contains("is an integer"));
-        assert!(with("bucket_count", Value::Double(1.5)).contains("is an integer"));
+        assert!(with("listen", Value::Integer(3301)).contains("listen must be a string"));
+        assert!(with("replication_factor", Value::Integer(0)).contains("cannot be 0"));
+        assert!(with("replication_factor", text("two")).contains("must be an integer"));
+        assert!(with("bucket_count", Value::Double(1.5)).contains("must be an integer"));
         assert!(with("peers", Value::Integer(3301)).contains("wrong type"));
         assert!(with("peers", Value::Array(vec![])).contains("1 to 1000 addresses"));
         assert!(with("wal_mode", text("none")).contains("neither"));
         assert!(with("data_dir", text("~/pico")).contains("home folder in full"));
         assert!(with("log", text("~/pico.log")).contains("home folder in full"));
         assert!(with("cluster_secret", text("")).contains("empty"));
-        assert!(refused(&[("name", text("a b"))]).contains("name is 1 to 63"));
+        assert!(refused(&[("name", text("a b"))]).contains("name must be 1 to 63"));
     }
 
     fn from_yaml(lines: &str) -> Result<Config> {
@@ -479,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn values_may_be_written_as_people_write_them() {
+    fn sizes_levels_and_numbers_may_be_written_as_strings() {
         for (size, mib) in
             [("1G", 1024), ("512M", 512), ("1.5 GB", 1536), ("2GiB", 2048), ("64Mi", 64), ("67108864", 64)]
         {
@@ -494,7 +490,7 @@ mod tests {
         assert_eq!((config.failure_domain["rack"].as_str(), config.admin_password.as_deref()), ("03", Some("007")));
         assert_eq!(config.join_timeout_s, 0.5);
         for (lines, words) in [
-            ("memtx_memory: 1 gallon", "is an integer"),
+            ("memtx_memory: 1 gallon", "must be an integer"),
             ("log_level: loud", "'info'"),
             ("peers:", "not an address"),
             ("labels: {kind: [a]}", "\"kind\""),
@@ -505,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_in_no_message() {
+    fn error_messages_do_not_contain_secrets() {
         let with = |key, value| refused(&[("name", text("i1")), (key, value)]);
         for key in SECRETS {
             let message = with(key, Value::Integer(987_654));
@@ -519,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_door_needs_passwords() {
+    fn a_non_loopback_listen_address_requires_passwords() {
         let open = [("name", text("i1")), ("listen", text("10.0.0.1:3301"))];
         assert!(refused(&open).contains("admin_password is needed"));
         let mut half = open.to_vec();

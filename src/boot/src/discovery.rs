@@ -1,13 +1,19 @@
-//! Which cluster a process without data belongs to: one that a peer knows, or a new one that exactly one of them makes.
+//! Discovery: a process without data either finds an existing cluster or agrees with its peers on one founder.
 //!
-//! Every such process asks every address it has heard of, saying who it is and which addresses it has heard of; the
-//! one asked adds them to its own. So the sets of all that can reach one another grow to be the same, and only grow.
+//! Each such process sends its set of known addresses to every address in the set, and both sides merge their sets. A
+//! process bootstraps when its own address is the smallest, and all others have responded that they are waiting with
+//! the same set. With addresses A < B < C, where all three list only B in `peers`:
 //!
-//! The rule: a process bootstraps when every process in its set has answered that it is waiting too and with that same
-//! set, and its own address is the smallest of the set. Two can not both do so: of two that know each other only one is
-//! the smallest; and if B did not know A when it decided, then A, which must ask B before it decides, is told that B
-//! bootstraps, and joins it. A process may be in the set under several addresses, such as `localhost:3301` and
-//! `127.0.0.1:3301`; an address is its own when it answers there itself.
+//! 1. A contacts B, and both know {A, B}.
+//! 2. C contacts B, and both know {A, B, C}.
+//! 3. B contacts A, which learns of C. A contacts B and C, and both respond `Waiting` with {A, B, C}.
+//! 4. A has the smallest address, so it bootstraps. It responds `Bootstrapping`, and later `Member`.
+//! 5. B and C receive `Member` and join.
+//!
+//! Two connected processes cannot both bootstrap. If they know each other, only one is the smallest. If X did not know
+//! Y when it decided, then Y must contact X before deciding, learns that X bootstraps, and joins it. A process may
+//! appear under several addresses, such as `localhost:3301` and `127.0.0.1:3301`; it recognises an address as its own
+//! when the response from there carries its own name.
 
 use crate::address::Address;
 use crate::member::Member;
@@ -15,10 +21,10 @@ use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Addresses that a process keeps in mind at most: far above any real list, to bound what strangers can add.
+/// The maximum number of known addresses: far above any real list, to limit what outsiders can add.
 const ADDRESSES_MAX: usize = 4096;
 
-/// The question of one process to another.
+/// A discovery request from one process to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     pub cluster: String,
@@ -34,40 +40,40 @@ pub struct Hello {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
     pub caller: Member,
-    /// The instances that the caller's catalog has at the address that it connected to.
+    /// The instances that the caller's catalog lists at the address it connected to.
     pub expects: BTreeSet<String>,
 }
 
 impl Hello {
-    /// Whether the caller is a member of a cluster of this name, which has an instance of this name at the address.
+    /// Whether the caller is a member of the named cluster and expects the named instance at this address.
     pub fn looks_for(&self, cluster: &str, name: &str) -> bool {
         self.cluster == cluster && self.introduction.as_ref().is_some_and(|its| its.expects.contains(name))
     }
 }
 
-/// The answer to a `Hello`, of the process that was asked.
+/// The response to a `Hello`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// It has no data either, and looks for a cluster.
+    /// The responder has no data either, and is looking for a cluster.
     Waiting { name: String, known: BTreeSet<Address> },
-    /// It is making the cluster: ask again.
+    /// The responder is creating the cluster: retry later.
     Bootstrapping,
-    /// It is a member of the cluster; `members` are addresses to ask for admission.
+    /// The responder is a member of the cluster; join requests go to the addresses in `members`.
     Member {
         cluster_id: String,
         members: BTreeSet<Address>,
-        /// Its own name; older builds do not say it.
+        /// The responder's name; older builds do not send it.
         #[serde(default)]
         name: Option<String>,
     },
-    /// It is this member, and accepts the caller's `Introduction`.
+    /// The responder is this member, and accepts the caller's `Introduction`.
     Accepted(Member),
 }
 
-/// What to do next.
+/// The next step of discovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Ask these addresses (again).
+    /// Send a `Hello` to these addresses, possibly again.
     Ask(BTreeSet<Address>),
     Bootstrap,
     Join {
@@ -76,7 +82,7 @@ pub enum Decision {
     },
 }
 
-/// One process's view of the search.
+/// The discovery state of one process.
 #[derive(Clone, Debug)]
 pub struct Discovery {
     cluster: String,
@@ -101,7 +107,7 @@ impl Discovery {
         }
     }
 
-    /// What to say when asking.
+    /// Returns the request to send to other processes.
     pub fn hello(&self) -> Hello {
         Hello {
             cluster: self.cluster.clone(),
@@ -112,14 +118,14 @@ impl Discovery {
         }
     }
 
-    /// Another process asked.
+    /// Handles another process's request.
     ///
     /// Errors: `ForeignCluster`; `NameTaken` and `Config` when another waiting process has our name or our address;
-    /// `NotReady` for a member, which takes this process for another one.
+    /// `NotReady` if the caller is a member, which mistakes this process for another one.
     pub fn asked(&mut self, hello: &Hello) -> Result<Answer> {
         check_cluster(&self.cluster, &hello.cluster)?;
         if hello.introduction.is_some() {
-            // The cluster of an instance that lost its data is found this way even if `peers` names none of it.
+            // This lets an instance that lost its data find its cluster even if `peers` lists none of the members.
             if hello.looks_for(&self.cluster, &self.name) {
                 self.learn([&hello.address]);
             }
@@ -141,7 +147,7 @@ impl Discovery {
         Ok(Answer::Waiting { name: self.name.clone(), known: self.known.clone() })
     }
 
-    /// Another process answered.
+    /// Records another process's response.
     pub fn answered(&mut self, from: Address, answer: Answer) {
         if let Answer::Waiting { known, .. } = &answer {
             self.learn(known);
@@ -149,17 +155,17 @@ impl Discovery {
         self.answers.insert(from, answer);
     }
 
-    /// Another process did not answer: what it said before no longer counts.
+    /// Discards the earlier response of a process that has failed to respond.
     pub fn failed(&mut self, from: &Address) {
         self.answers.remove(from);
     }
 
-    /// The address of the process that would found the cluster, as far as is known: the smallest.
+    /// Returns the smallest known address: that of the process that would found the cluster.
     pub fn founder(&self) -> &Address {
         self.known.first().unwrap_or(&self.address)
     }
 
-    /// Whether this process has heard of no other.
+    /// Whether this process knows of no other.
     pub fn is_alone(&self) -> bool {
         self.known.iter().all(|address| self.is_own(address))
     }
@@ -169,8 +175,8 @@ impl Discovery {
             || matches!(self.answers.get(address), Some(Answer::Waiting { name, .. }) if *name == self.name)
     }
 
-    /// What follows from all that is known. After `Bootstrap` it stays `Bootstrap`.
-    /// Without `may_found` the process only joins.
+    /// Decides the next step from the responses so far. `Bootstrap` is final. Without `may_found` the process only
+    /// joins.
     pub fn decide(&mut self, may_found: bool) -> Decision {
         let member = self.answers.values().find_map(|answer| match answer {
             Answer::Member { cluster_id, members, .. } => Some((cluster_id.clone(), members.clone())),
@@ -213,7 +219,7 @@ pub fn check_cluster(ours: &str, theirs: &str) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(Code::ForeignCluster, format!("this is cluster \"{ours}\", not \"{theirs}\""))
-        .with_hint("check the options cluster and peers of the instance that asks"))
+        .with_hint("check the options cluster and peers of the connecting instance"))
 }
 
 #[cfg(test)]
@@ -225,9 +231,8 @@ mod tests {
         Address { host: "127.0.0.1".into(), port }
     }
 
-    /// Runs processes with these peer lists in an order of steps that the numbers choose; returns the processes that
-    /// bootstrap. A step is one process asking one address it knows, or deciding; processes beyond `started` do not
-    /// answer.
+    /// Runs processes with these peer lists in the order given by `steps`, then in a fair order, and returns those that
+    /// bootstrap. In each step one process contacts one known address, or decides.
     fn run(peers: &[Vec<usize>], steps: &[(usize, usize)]) -> Vec<usize> {
         let mut nodes: Vec<Discovery> = peers
             .iter()
@@ -244,34 +249,34 @@ mod tests {
         let mut bootstrapped = Vec::new();
         let mut member_of = vec![None; peers.len()];
         let fair = (0..40).flat_map(|_| (0..peers.len()).flat_map(|a| (0..=peers.len()).map(move |b| (a, b))));
-        for (asker, action) in steps.iter().copied().chain(fair) {
-            let (asker, action) = (asker % peers.len(), action % (peers.len() + 1));
-            if member_of[asker].is_some() {
+        for (caller, action) in steps.iter().copied().chain(fair) {
+            let (caller, action) = (caller % peers.len(), action % (peers.len() + 1));
+            if member_of[caller].is_some() {
                 continue;
             }
             if action == peers.len() {
-                match nodes[asker].decide(true) {
+                match nodes[caller].decide(true) {
                     Decision::Bootstrap => {
-                        bootstrapped.push(asker);
-                        member_of[asker] = Some(asker);
+                        bootstrapped.push(caller);
+                        member_of[caller] = Some(caller);
                     }
-                    Decision::Join { cluster_id, .. } => member_of[asker] = cluster_id.parse().ok(),
+                    Decision::Join { cluster_id, .. } => member_of[caller] = cluster_id.parse().ok(),
                     Decision::Ask(_) => {}
                 }
                 continue;
             }
             let target = address(action as u16 + 1);
-            if action == asker || !nodes[asker].known.contains(&target) {
+            if action == caller || !nodes[caller].known.contains(&target) {
                 continue;
             }
-            let hello = nodes[asker].hello();
+            let hello = nodes[caller].hello();
             let answer = match member_of[action] {
                 Some(cluster) => {
                     Answer::Member { cluster_id: cluster.to_string(), members: BTreeSet::new(), name: None }
                 }
                 None => nodes[action].asked(&hello).unwrap(),
             };
-            nodes[asker].answered(target, answer);
+            nodes[caller].answered(target, answer);
         }
         assert!(member_of.iter().all(Option::is_some), "everyone ends up somewhere: {member_of:?}");
         bootstrapped
@@ -280,7 +285,7 @@ mod tests {
     proptest! {
         /// All lists contain process 0, so all processes can reach one another through it.
         #[test]
-        fn exactly_one_cluster_in_any_order(
+        fn exactly_one_process_bootstraps_in_any_order(
             lists in proptest::collection::vec(proptest::collection::vec(0usize..5, 0..4), 1..5),
             steps in proptest::collection::vec((0usize..5, 0usize..6), 0..200),
         ) {
@@ -303,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_and_doubles_are_refused() {
+    fn other_clusters_and_duplicate_names_or_addresses_are_refused() {
         let mut node = Discovery::new("c", "i1", address(1), []);
         let hello = |cluster: &str, name: &str, port| Discovery::new(cluster, name, address(port), []).hello();
         assert_eq!(node.asked(&hello("other", "i2", 2)).unwrap_err().code, Code::ForeignCluster);
@@ -324,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_looks_for_this_instance_keeps_it_from_founding() {
+    fn an_instance_that_a_member_expects_does_not_found_a_cluster() {
         let call = |expected: &str| {
             let caller = Member { cluster_id: "id".into(), name: "i2".into(), uuid: "u".into(), raft_id: 2 };
             let introduction = Some(Introduction { caller, expects: [expected.to_owned()].into() });

@@ -1,5 +1,5 @@
-//! What an instance notes beside its storage whenever it begins to follow a master: enough to find out at the next
-//! start whether its rows are still of the replicaset's history, before it reads them.
+//! A small file that an instance writes whenever it starts to follow a master. At the next start it allows a check for
+//! divergence before the data is loaded.
 
 use crate::address::Address;
 use model::{Error, Result};
@@ -13,19 +13,19 @@ pub const FILE_NAME: &str = "picodata.followed";
 pub struct Followed {
     /// The last term whose master the instance followed or was, or a later one.
     pub term: u64,
-    /// The start of the machine under which this was written. The file is not synced: after a loss of power an older
-    /// one may be there, and counts for nothing.
+    /// Identifies the machine's boot during which this was written. The file is not synced, so after a power loss it
+    /// may be outdated and is ignored.
     pub machine: u64,
-    /// Where the other members were.
+    /// The last known addresses of the other members.
     pub members: BTreeSet<Address>,
 }
 
 impl Followed {
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
-        rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("{FILE_NAME} can not be encoded: {e}")))
+        rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("{FILE_NAME} cannot be encoded: {e}")))
     }
 
-    /// Reads the file's bytes; None when they are something else: the file is a shortcut only.
+    /// Decodes the file; None if it is invalid, which is harmless because the file is only an optimisation.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         rmp_serde::from_slice(bytes).ok()
     }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_survive_and_junk_is_none() {
+    fn the_file_round_trips_and_invalid_bytes_are_ignored() {
         let members = BTreeSet::from(["localhost:3301".parse().unwrap()]);
         let followed = Followed { term: 7, machine: u64::MAX >> 4, members };
         let bytes = followed.to_bytes().unwrap();

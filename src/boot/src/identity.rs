@@ -1,6 +1,6 @@
-//! Who a data folder belongs to: a small file that is read before any storage is opened.
+//! The identity file, which names the instance that owns a data folder. It is read before any storage is opened.
 //!
-//! It is written before the instance asks to join, so that an attempt that broke off goes on under the same uuid.
+//! It is written before the instance requests to join, so that an interrupted attempt resumes with the same UUID.
 
 use crate::address::Address;
 use crate::config::Config;
@@ -12,37 +12,37 @@ use std::collections::BTreeSet;
 /// The file's name inside the data folder.
 pub const FILE_NAME: &str = "picodata.identity";
 
-/// How far the instance has come.
+/// The instance's progress in joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// Asking to join: nothing in the folder is worth keeping.
+    /// Requesting to join: nothing in the folder needs to be kept.
     Joining,
-    /// A member that has discarded its data and asks to rejoin: nothing in the folder is worth keeping, and a cluster
-    /// is never founded from here.
+    /// A member that has discarded its data and requests to rejoin. Nothing in the folder needs to be kept. It never
+    /// founds a cluster.
     Rejoining {
         cluster_id: String,
-        /// The UUID of the data that is gone.
+        /// The UUID of the discarded data.
         replaces: String,
-        /// Where the other members were last.
+        /// The last known addresses of the other members.
         members: BTreeSet<Address>,
     },
-    /// A member that keeps its rows and has lost the end of its Raft log: it asks to take part under another Raft
-    /// number, and a cluster is never founded from here.
+    /// A member that has its rows but has lost the end of its Raft log. It requests a new Raft id, and never founds a
+    /// cluster.
     WithoutLog {
         cluster_id: String,
-        /// The Raft number that it had.
+        /// Its previous Raft id.
         raft_id: u64,
         replicaset_uuid: String,
         joined_in: u64,
         members: BTreeSet<Address>,
     },
-    /// A member. Raft's number and the replicaset are fixed from here on.
+    /// A member. Its Raft id and replicaset are fixed from here on.
     Member {
         cluster_id: String,
         raft_id: u64,
         replicaset_uuid: String,
         bootstrap: bool,
-        /// The master term of the replicaset when its master was named as the one to copy.
+        /// The replicaset's master term when this instance was assigned a master to copy from.
         #[serde(default)]
         joined_in: u64,
     },
@@ -50,16 +50,17 @@ pub enum Stage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The format of what the folder holds, as a mark for builds that can not read it.
+    /// The format of the folder's data, so that builds which cannot read it refuse to start.
     pub version: Format,
     pub cluster: String,
     pub name: String,
     pub instance_uuid: String,
     pub stage: Stage,
-    /// The first member of a replicaset is making its storage: until it has, nothing in the folder is worth keeping.
+    /// Whether the first member of a replicaset is still creating its storage. Until then nothing in the folder needs
+    /// to be kept.
     #[serde(default)]
     pub is_making_storage: bool,
-    /// A member of an existing cluster that looked for this instance after it had founded another one by mistake. It
+    /// A member of an existing cluster that contacted this instance after it had founded another cluster by mistake. It
     /// counts as one of `peers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called_by: Option<Address>,
@@ -83,15 +84,15 @@ impl Identity {
     }
 
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
-        rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("the identity can not be encoded: {e}")))
+        rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("the identity cannot be encoded: {e}")))
     }
 
-    /// Reads what `to_bytes` wrote, as a build that knows formats up to `reads`.
+    /// Decodes the output of `to_bytes`. `reads` is the highest format that this build supports.
     ///
-    /// Errors: `Corrupted` when the bytes are no identity, or stand beside data that the build can not read.
+    /// Errors: `Corrupted` if the bytes are invalid, or the folder's format is too new.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let broken = |why: String| {
-            Error::new(Code::Corrupted, format!("{FILE_NAME} can not be read: {why}"))
+            Error::new(Code::Corrupted, format!("{FILE_NAME} cannot be read: {why}"))
                 .with_hint("restore the folder from a copy, or expel the instance and start it with an empty data_dir")
         };
         let identity: Self = rmp_serde::from_slice(bytes).map_err(|e| broken(e.to_string()))?;
@@ -99,21 +100,21 @@ impl Identity {
         Ok(identity)
     }
 
-    /// The identity that this instance presents to others; None while it has no place in a cluster.
+    /// Returns the identity that this instance presents to others; None while it is not a member.
     pub fn member(&self) -> Option<Member> {
         let Stage::Member { cluster_id, raft_id, .. } = self.stage.clone() else { return None };
         Some(Member { cluster_id, name: self.name.clone(), uuid: self.instance_uuid.clone(), raft_id })
     }
 
-    /// The identity of this member once it has discarded its data.
+    /// Returns this member's identity after it has discarded its data.
     pub fn anew(&self, instance_uuid: String, cluster_id: &str, members: BTreeSet<Address>) -> Self {
         let replaces = self.instance_uuid.clone();
         let stage = Stage::Rejoining { cluster_id: cluster_id.to_owned(), replaces, members };
         Self { instance_uuid, stage, ..self.clone() }
     }
 
-    /// The identity of this member once its Raft log counts for nothing; None when it is not a member. `raft_id` is the
-    /// number that the cluster knows it by.
+    /// Returns this member's identity after its Raft log became unusable; None if it is not a member. `raft_id` is the
+    /// id that the cluster knows it by.
     pub fn without_log(&self, raft_id: u64, members: BTreeSet<Address>) -> Option<Self> {
         let Stage::Member { cluster_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
             return None;
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identities_survive_and_guard_their_folder() {
+    fn an_identity_round_trips_and_refuses_another_instance() {
         let read = |identity: &Identity| Identity::from_bytes(&identity.to_bytes().unwrap(), Format(2));
         let options = [&[0x81, 0xa4][..], b"name", &[0xa2], b"i1"].concat();
         let config = Config::read(&options, 1).unwrap();

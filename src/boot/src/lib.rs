@@ -1,7 +1,7 @@
-//! What a process decides before it has any storage: its configuration, who it is, and which cluster it belongs to.
+//! Startup decisions that a process makes before it has any storage: its configuration, its identity, and its cluster.
 //!
-//! In come the table given to `picodata.start` and the answers of peers; out go a checked `Config` and a `Decision`.
-//! Files, sockets and the clock are the module's affair.
+//! The inputs are the table passed to `picodata.start` and the responses of peers; the outputs are a validated `Config`
+//! and a `DiscoveryDecision`. Files, sockets and the clock are left to the `module` crate.
 
 pub mod address;
 pub mod config;

@@ -1,8 +1,8 @@
-//! How many rows of each member a log file of Tarantool's holds or follows, without applying them.
+//! Computes the vector clock at the end of a Tarantool WAL file, without applying its rows.
 //!
-//! The file is a head of lines, of which one is the vector clock that it begins with, and blocks of rows: a mark of
-//! four bytes, three MessagePack numbers of which the first is the length, padded to 19 bytes, and the rows. A row is a
-//! map (2: the member's number, 3: the row's) and, but for those that say nothing, another map.
+//! The file has a text header, which includes the starting vector clock, followed by blocks. A block is a four-byte
+//! marker, three MessagePack numbers (the first is the length) padded to 19 bytes, and the rows. A row is a header map
+//! (2: member number, 3: LSN) and, unless it is a no-op, a body map.
 
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
@@ -23,10 +23,10 @@ const KEY_MEMBER: u64 = 2;
 const KEY_ROW: u64 = 3;
 const TYPE_NOTHING: u64 = 12;
 
-/// Rows by the numbers of the members that wrote them. Blocks that are compressed are not looked into, so there may be
-/// more; a block that was not written to its end does not count.
+/// Returns the last LSN of each member. Compressed blocks are skipped, so the result is a lower bound. A partly written
+/// block is ignored.
 ///
-/// Errors: `Storage`; `Corrupted` for what this version of Tarantool does not write.
+/// Errors: `Storage`; `Corrupted` for content that this version of Tarantool does not write.
 pub fn rows(mut file: impl BufRead) -> Result<BTreeMap<u32, u64>> {
     let mut rows = head(&mut file)?;
     let mut bytes = Vec::new();
@@ -43,7 +43,7 @@ pub fn rows(mut file: impl BufRead) -> Result<BTreeMap<u32, u64>> {
     Ok(rows)
 }
 
-/// The vector clock in the head.
+/// Reads the header and returns its vector clock.
 fn head(file: &mut impl BufRead) -> Result<BTreeMap<u32, u64>> {
     let mut clock = None;
     for at in 0..HEAD_LINES_MAX {
@@ -73,12 +73,12 @@ fn parse_clock(text: &str) -> Option<BTreeMap<u32, u64>> {
     parts.map(entry).collect()
 }
 
-/// Whether the next block is compressed, and its length; None at the end.
+/// Reads a block header and returns whether the block is compressed, and its length; None at the end of the file.
 fn block(file: &mut impl Read) -> Result<Option<(bool, u64)>> {
     let mut head = [0; BLOCK_HEAD_BYTES];
     match file.read_exact(&mut head) {
         Ok(()) => {}
-        // A block that was being written, or the mark of the end.
+        // A partly written block, or the end marker.
         Err(e) if e.kind() == ErrorKind::UnexpectedEof => return Ok(None),
         Err(e) => return Err(failed(e)),
     }
@@ -113,11 +113,11 @@ fn count(block: &[u8], rows: &mut BTreeMap<u32, u64>) -> Result<()> {
 }
 
 fn failed(error: std::io::Error) -> Error {
-    Error::new(Code::Storage, format!("a log file can not be read: {error}"))
+    Error::new(Code::Storage, format!("a log file cannot be read: {error}"))
 }
 
 fn strange(what: &str) -> Error {
-    Error::new(Code::Corrupted, format!("{what} of a log file is none that this host writes"))
+    Error::new(Code::Corrupted, format!("{what} of a log file is not in the format that this Tarantool version writes"))
 }
 
 #[cfg(test)]

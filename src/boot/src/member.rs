@@ -6,7 +6,7 @@
 use model::{Code, Error, RaftId, Result};
 use serde::{Deserialize, Serialize};
 
-/// A process that has a place in a cluster.
+/// The identity of a process that is a member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub cluster_id: String,
@@ -16,7 +16,7 @@ pub struct Member {
     pub raft_id: RaftId,
 }
 
-/// The catalog's record of the instance that has a caller's name.
+/// The catalog's record of the instance with the caller's name.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub uuid: &'a str,
@@ -35,7 +35,7 @@ impl Member {
     }
 
     /// Decides whether this member serves a caller. The catalog here may be behind, so a caller that joined after
-    /// `record` was written is accepted; Raft ids only grow, which tells the two cases apart.
+    /// `record` was written is accepted; Raft ids only grow, which distinguishes the two cases.
     ///
     /// Errors: `ForeignCluster`; `NameTaken` for a caller that was expelled or replaced.
     pub fn admit(&self, caller: &Member, record: Option<Record<'_>>) -> Result<()> {
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_catalog_that_is_behind_does_not_lock_newer_members_out() {
+    fn an_outdated_catalog_does_not_reject_newer_members() {
         assert_eq!(verdict(&member("c", "new", 6), None), None);
         for is_expelled in [false, true] {
             assert_eq!(verdict(&member("c", "new", 6), Some(Record { uuid: "u", raft_id: 5, is_expelled })), None);

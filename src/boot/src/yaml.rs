@@ -1,4 +1,4 @@
-//! Reads the YAML files that people write: the options of an instance, and the manifest and configuration of a role.
+//! Parses hand-written YAML files: the options of an instance, and the manifest and configuration of a role.
 //!
 //! Input that a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No error quotes a
 //! value, which may be a password.
@@ -14,7 +14,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEPTH_MAX: usize = 64;
-/// Bounds what aliases expand to. A node counts as its text and `NODE_BYTES`.
+/// Limits the size after alias expansion. A node counts as its text plus `NODE_BYTES`.
 const BYTES_MAX: usize = 4 << 20;
 const NODE_BYTES: usize = 8;
 const QUOTE_IT: &str = "put the value in single quotes";
@@ -69,11 +69,11 @@ fn wrong(line: usize, message: &str) -> Error {
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     variables: Option<Variables<'a>>,
-    /// Of the last event.
+    /// The line of the last event.
     line: usize,
     bytes: usize,
     anchors: BTreeMap<usize, Node>,
-    /// The lines of the scalars whose anchors no alias has named yet.
+    /// The lines of the scalars whose anchors no alias has referenced yet.
     unused_anchors: BTreeMap<usize, usize>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
             Event::Alias(anchor) => {
                 self.unused_anchors.remove(&anchor);
                 let node = self.anchors.get(&anchor).cloned();
-                let node = node.ok_or_else(|| wrong(self.line, "an alias stands within its own anchor"))?;
+                let node = node.ok_or_else(|| wrong(self.line, "an alias is used inside its own anchor"))?;
                 return self.count_copy(&node, depth).map(|()| node);
             }
             _ => return Err(wrong(self.line, "invalid YAML: a value is missing")),
@@ -164,7 +164,7 @@ impl<'a> Reader<'a> {
 
     fn expand(&self, text: &str) -> Result<String> {
         let Some(variables) = self.variables else {
-            // `${name}` in small letters is rather a role's own template.
+            // A lower-case `${name}` is more likely a role's own template.
             let name = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
             if name.is_some_and(|name| is_name(name) && !name.contains(char::is_lowercase)) {
                 let hint = "give the value to the command, or put it in single quotes if it is meant literally";
@@ -251,7 +251,7 @@ fn merged_entries(value: Node) -> Option<Vec<(Node, Node)>> {
     }
 }
 
-/// The number that a plain scalar stands for. A whole one is an integer however it is written.
+/// Parses a plain scalar as a number. A whole number becomes an integer in any notation.
 pub fn number(text: &str) -> Option<Value> {
     if let Some(integer) = text.parse().ok().or_else(|| i64::from_str_radix(text.strip_prefix("0x")?, 16).ok()) {
         return Some(Value::Integer(integer));
@@ -280,8 +280,8 @@ impl Node {
         matches!(self, Node::Plain(text) if text.is_empty())
     }
 
-    /// The node as MessagePack. `is_string` gets the keys that lead to a plain scalar, and says whether it stays as it is
-    /// written; `null` and `~` are nil in any case.
+    /// Encodes the node as MessagePack. `is_string` receives the key path of a plain scalar and returns whether to keep
+    /// it as a string; `null` and `~` are always nil.
     pub fn pack(&self, is_string: &dyn Fn(&[&str]) -> bool) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut Vec::new(), is_string, &mut out);
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_dropped_silently_and_no_value_is_quoted() {
+    fn lossy_input_is_refused_and_errors_do_not_quote_values() {
         let bomb: String = (1..9).map(|n| format!("k{n}: &k{n} [{}]\n", format!("*k{}, ", n - 1).repeat(9))).collect();
         for (text, words) in [
             ("a: 1\n---\nb: hush", "line 3: a second document"),
@@ -383,7 +383,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_refused_or_gives_one_whole_value(text in "([-:,&*!'\"#a1\n\t \\[\\]{}]|: |<<|---|\\$\\{PW\\}){0,30}") {
+        fn any_input_is_refused_or_encodes_as_one_value(text in "([-:,&*!'\"#a1\n\t \\[\\]{}]|: |<<|---|\\$\\{PW\\}){0,30}") {
             if let Ok(node) = parse(&text, Some(&environment)) {
                 let packed = node.pack(&|_| false);
                 prop_assert_eq!(model::msgpack::Reader::new(&packed).raw().unwrap().len(), packed.len());

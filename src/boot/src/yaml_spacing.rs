@@ -1,4 +1,5 @@
-//! Adds the spaces that the YAML parser insists on and Tarantool's does not, so that files written for that one stay valid.
+//! Adds indentation that our YAML parser requires and Tarantool's does not, so that files written for Tarantool stay
+//! valid.
 //!
 //! Most often this is a closing bracket at the beginning of a line, or a list in brackets that is indented with tabs. Spaces
 //! are added only where the parser reports that they are missing: at the beginning of a line within brackets or quotes. They
@@ -9,10 +10,10 @@ use std::collections::BTreeSet;
 
 /// More than the indentation of any enclosing block.
 const INDENT: usize = 128;
-/// The text is parsed again after each change. This bounds the bytes of all passes together.
+/// The text is parsed again after each change. This limits the bytes of all passes together.
 const PARSED_BYTES_MAX: usize = 4 << 20;
 
-/// The text with the missing spaces. Other errors are left to the caller's own pass.
+/// Returns the text with the missing spaces added. Other errors are left for the caller's own parse.
 pub(crate) fn completed(text: &str) -> String {
     let mut lines: Vec<String> = text.replace("\r\n", "\n").split(['\n', '\r']).map(str::to_owned).collect();
     let (mut indented, mut parsed_bytes) = (BTreeSet::new(), 0);
@@ -27,7 +28,8 @@ pub(crate) fn completed(text: &str) -> String {
     }
 }
 
-/// None if the error is not about missing spaces. `indented` has the positions of the lines that were indented already.
+/// Indents the line that caused `error`; None if the error has another cause. `indented` has the lines already
+/// indented.
 fn add_spaces(lines: &mut [String], indented: &mut BTreeSet<usize>, error: &ScanError) -> Option<()> {
     let reported = error.marker().line().checked_sub(1)?;
     let at = match error.info() {

@@ -1,8 +1,8 @@
-//! How the log and the values kept beside it look on disk.
+//! The on-disk encoding of the Raft log and Raft state.
 //!
-//! Every record is `[version, kind, checksum (4 bytes, little-endian), MessagePack]`. The kind is under the checksum,
-//! so a record that is read in place of another is refused like one whose bytes have changed. Raft's own encoding stays
-//! off the disk: what is written today must be readable whatever library speaks Raft tomorrow.
+//! Every record is `[version, kind, checksum (4 bytes, little-endian), MessagePack]`. The checksum covers the kind, so
+//! a record of the wrong kind is refused like a damaged one. raft-rs's own encoding is not used, so that the stored
+//! format does not depend on the Raft library.
 
 use crate::config::NUMBER_MAX;
 use crate::membership::Membership;
@@ -122,10 +122,10 @@ fn record(kind: Kind, payload_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) ->
 
 fn open<T>(kind: Kind, bytes: &[u8], read: impl FnOnce(&mut Reader<'_>) -> Result<T>) -> Result<T> {
     let Some((header, payload)) = bytes.split_at_checked(HEADER_BYTES) else {
-        return Err(corrupted("a record is cut short"));
+        return Err(corrupted("a record is truncated"));
     };
     if header[0] != VERSION {
-        return Err(corrupted(&format!("a record has version {}, this program knows {VERSION}", header[0])));
+        return Err(corrupted(&format!("a record has version {}, this build supports {VERSION}", header[0])));
     }
     if header[1] != kind as u8 || header[2..] != checksum(kind, payload) {
         return Err(corrupted("a checksum does not match"));
@@ -176,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_come_back_as_they_were(
+        fn records_round_trip(
             entry in entries(), term in 0..NUMBER_MAX, vote in 0..NUMBER_MAX, commit in 0..NUMBER_MAX,
         ) {
             prop_assert_eq!(decode_entry(&encode_entry(&entry)).unwrap(), entry);
@@ -188,7 +188,7 @@ mod tests {
         }
 
         #[test]
-        fn memberships_come_back_as_they_were(
+        fn memberships_round_trip(
             voters in vec(1..30u64, 1..6), learners in vec(31..60u64, 0..6), outgoing in vec(1..30u64, 0..6),
         ) {
             let mut membership = Membership::new(voters, learners);
@@ -197,9 +197,9 @@ mod tests {
             prop_assert_eq!(decode_membership(&encode_membership(&membership)).unwrap(), membership);
         }
 
-        /// One changed byte, anywhere, is noticed.
+        /// One changed byte at any position is detected.
         #[test]
-        fn damage_is_noticed(entry in entries(), at in any::<prop::sample::Index>(), flip in 1..=255u8) {
+        fn damage_is_detected(entry in entries(), at in any::<prop::sample::Index>(), flip in 1..=255u8) {
             let mut bytes = encode_entry(&entry);
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_not_taken_for_another() {
+    fn a_record_of_another_kind_is_refused() {
         let position = Position { index: 7, term: 7 };
         let bytes = encode_compacted(position);
         assert_eq!(decode_hard_state(&bytes).unwrap_err().code, Code::Corrupted);
@@ -224,9 +224,9 @@ mod tests {
         assert_eq!(decode_applied(&relabelled).unwrap_err().code, Code::Corrupted);
     }
 
-    /// What was written by earlier versions must stay readable: these bytes may never change.
+    /// Data written by earlier versions must stay readable: these bytes must never change.
     #[test]
-    fn the_format_stays() {
+    fn the_encoding_matches_the_golden_bytes() {
         let entry = Entry { index: 5, term: 3, data: b"ab".to_vec(), context: b"c".to_vec(), ..Entry::default() };
         assert_eq!(hex(&encode_entry(&entry)), "0101ccef87cf050300c4026162c40163");
         assert_eq!(hex(&encode_hard_state(&HardState { term: 3, vote: 2, commit: 300 })), "01028e2d132d0302cd012c");

@@ -1,42 +1,43 @@
-//! What a node is told at its start.
+//! The settings of a Raft node.
 
 use model::{Code, Error, RaftId, Result};
 
 /// Indices, terms and ids on the wire stay below this, so that no sum of them can overflow.
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
-/// A snapshot may take a tick longer for each of this many bytes: a second for each MiB, as the module's ticks are.
+/// A snapshot's timeout grows by one tick per this many bytes: one second per MiB with the module's tick length.
 pub(crate) const SNAPSHOT_BYTES_A_TICK: usize = 50 << 10;
 
-/// How long raft-rs would wait before it stands for election by itself: never, for it draws that time from a generator
-/// that can not be seeded. `Node::tick` keeps the time instead.
+/// Disables raft-rs's own election timeout, because its random generator cannot be seeded. `Node::tick` implements the
+/// timeout instead.
 const NEVER_TICKS: usize = usize::MAX - 1;
 
-/// The settings of a node. Times are in ticks; how long a tick is, the driver decides.
+/// The settings of a Raft node. Times are in ticks, whose length the driver chooses.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The node's own number, from 1. A process that lost its log must come back under another.
+    /// The node's Raft id, from 1. A process that lost its log must return with a new id.
     pub raft_id: RaftId,
-    /// The seed of the node's randomness: different on every node and at every start, or elections tie and reads mix.
+    /// The random seed. It must differ between nodes and between starts, or elections tie and read requests get
+    /// confused.
     pub seed: u64,
-    /// A follower that hears nothing stands for election after this and up to twice this many ticks; a leader that
-    /// hears no majority within it steps down.
+    /// A follower without contact to a leader starts an election after one to two times this many ticks. A leader
+    /// without contact to a majority for this long steps down.
     pub election_ticks: u32,
     pub heartbeat_ticks: u32,
-    /// A follower that has not reported on its snapshot after this many ticks, and one for each
-    /// `SNAPSHOT_BYTES_A_TICK`, gets a new one.
+    /// A snapshot is resent if its transfer is not reported within this many ticks, plus one per
+    /// `SNAPSHOT_BYTES_PER_TICK`.
     pub snapshot_ticks: u32,
     /// The largest proposal: data and context together.
     pub entry_bytes_max: usize,
-    /// How many bytes of entries one message carries; a single larger entry travels alone.
+    /// The maximum size of the entries in one message; a single larger entry is sent alone.
     pub message_bytes_max: u64,
-    /// How many appends are on the way to a follower before the leader waits for an answer.
+    /// The maximum number of unacknowledged appends to one follower.
     pub inflight_messages_max: usize,
     /// The leader refuses proposals while more bytes than this wait for a majority.
     pub uncommitted_bytes_max: u64,
-    /// How many bytes of committed entries one `Ready` hands out.
+    /// The maximum size of the committed entries in one `Ready`.
     pub committed_bytes_max: u64,
-    /// How many reads may wait at once.
+    /// The maximum number of waiting reads.
     pub reads_max: usize,
 }
 
@@ -74,7 +75,7 @@ impl Config {
         }
     }
 
-    /// The settings in raft-rs's terms.
+    /// Converts the settings for raft-rs.
     pub(crate) fn to_raft(&self, applied: u64) -> raft::Config {
         raft::Config {
             id: self.raft_id,

@@ -1,4 +1,4 @@
-//! The node's way out: what it wants done, as a `Ready`, and the report that it was.
+//! The node's output: builds each `Ready` for the driver, and handles the report that it was persisted.
 
 use crate::codec;
 use crate::config::SNAPSHOT_BYTES_A_TICK;
@@ -11,7 +11,7 @@ use model::{Code, Error, Result};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{INVALID_ID, StateRole};
 
-/// What becomes true of a node when a `Ready` is durable.
+/// The node state that takes effect when a `Ready` becomes durable.
 #[derive(Debug)]
 pub(crate) struct Outstanding {
     number: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Outstanding {
 }
 
 impl Node {
-    /// Whether `ready` has something to say.
+    /// Whether `ready` has work to return.
     pub fn has_ready(&self) -> bool {
         self.raw.has_ready()
             || self.is_compaction_due
@@ -30,19 +30,20 @@ impl Node {
             || self.reads.is_servable(self.handed_out)
     }
 
-    /// What to do now; see `Ready` for the order. The node goes on as if it were done, except that it counts nothing as
-    /// written before `persisted`. Errors: `Corrupted`, and then the node is done for.
+    /// Returns the pending work; see `Ready` for its order. The node continues as if the work were done, but counts
+    /// nothing as written before `persisted`. Errors: `Corrupted`, after which the node is unusable.
     pub fn ready(&mut self) -> Result<Ready> {
         let ready = self.enter(Self::hand_out);
         self.is_broken |= ready.is_err();
         ready
     }
 
-    /// The `Ready` with this number, and all before it, are durable. Errors: `Argument` when there is no such.
+    /// Reports that the `Ready` with this number and all earlier ones are durable. Errors: `Argument` for an unknown
+    /// number.
     pub fn persisted(&mut self, number: u64) -> Result<()> {
         self.enter(|node| {
             if !node.outstanding.iter().any(|outstanding| outstanding.number == number) {
-                return Err(Error::new(Code::Argument, format!("no Ready with the number {number} is under way")));
+                return Err(Error::new(Code::Argument, format!("no Ready with the number {number} is outstanding")));
             }
             node.raw.on_persist_ready(number);
             node.vote_underway = node.vote_underway.filter(|vote| *vote > number);
@@ -88,15 +89,15 @@ impl Node {
         let entries = raw.take_committed_entries();
         ready.messages = self.outgoing(raw.take_messages());
         ready.messages_after = self.outgoing(raw.take_persisted_messages());
-        // raft-rs takes it that a leader has its vote on disk, for the others would not have answered before. The only
-        // voter asks no other: it must not be heard in a term that a crash could make it begin again.
+        // raft-rs assumes that a leader's vote is on disk, since the others would not have responded earlier. A sole
+        // voter needs no responses, so hold its messages back: after a crash it could start the same term again.
         if self.vote_underway.is_some() {
             ready.messages_after.splice(..0, std::mem::take(&mut ready.messages));
         }
         for answer in raw.take_read_states() {
             self.reads.answer(&answer.request_ctx, answer.index);
         }
-        // All of it can be read from the log in memory now, which is what raft-rs asks for here.
+        // raft-rs requires that everything can be read from the in-memory log at this point.
         self.raw.advance_append_async(raw);
 
         if ready.snapshot.is_some() || self.apply(&entries)? {
@@ -121,7 +122,7 @@ impl Node {
         self.raw.store().is_snapshot_wanted() && !self.is_snapshot_announced
     }
 
-    /// Restarts the log behind a snapshot.
+    /// Restarts the log after a snapshot.
     fn install(&mut self, position: Position, membership: Membership, persist: &mut Persist) {
         self.raw.mut_store().install(position);
         self.membership = membership;
@@ -140,7 +141,7 @@ impl Node {
         log.append(entries);
     }
 
-    /// Takes note of committed entries: those that change the members take effect here. True when one did.
+    /// Records committed entries and applies the membership changes among them. Returns whether the membership changed.
     fn apply(&mut self, entries: &[Entry]) -> Result<bool> {
         let Some(last) = entries.last() else { return Ok(false) };
         let before = self.membership.clone();
@@ -148,14 +149,14 @@ impl Node {
             let change = message::decode_change(&entry.data).map_err(|error| codec::corrupted(&error.message))?;
             match self.raw.apply_conf_change(&change) {
                 Ok(state) => self.membership = Membership::from(&state),
-                // The error is the same on every node, for it follows from the entries before: the change is void.
+                // The error depends only on earlier entries, so every node skips the change.
                 Err(error) => log::warn!("a change of the Raft members is void: {error}"),
             }
         }
         self.handed_out = last.index;
         let log_end = self.raw.raft.raft_log.last_index();
         self.raw.advance_apply_to(last.index);
-        // The leader has appended the end of a joint configuration; raft-rs would not tell the others before the next
+        // The leader has appended the entry that ends a joint configuration; raft-rs would not send it before the next
         // heartbeat.
         if self.raw.raft.raft_log.last_index() > log_end {
             self.raw.raft.bcast_append();
@@ -164,7 +165,7 @@ impl Node {
         Ok(before != self.membership)
     }
 
-    /// Steps down when this node leads and is no voter any more, which raft-rs does not do.
+    /// Steps down if this node is the leader but no longer a voter, which raft-rs does not do itself.
     fn step_down_if_removed(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && !self.membership.is_voter(self.config.raft_id) {
@@ -173,7 +174,7 @@ impl Node {
         }
     }
 
-    /// Persists the values beside the log.
+    /// Adds the changed membership, applied index and compaction point to `persist`.
     fn persist_rest(&mut self, is_membership_new: bool, is_applied_new: bool, persist: &mut Persist) {
         if is_membership_new {
             persist.state.push((StateKey::Membership, codec::encode_membership(&self.membership)));
@@ -188,9 +189,9 @@ impl Node {
         }
     }
 
-    /// Has an append name the entry before its entries. raft-rs adds entries to an append that was not taken yet; to an
-    /// empty one it adds any, also those of an earlier position when the follower has refused the later one meanwhile.
-    /// False when the entry before is gone: the follower will be told again.
+    /// Corrects the previous index and term of an append. raft-rs batches entries into an unsent append; if that is
+    /// empty, it may add entries from an earlier position after the follower rejected the later one. Returns false if
+    /// the previous entry is compacted: the message is dropped, and the leader retries later.
     fn set_right(&self, message: &mut Message) -> bool {
         let Some(first) = message.entries.first() else { return true };
         let before = first.index.saturating_sub(1);

@@ -1,10 +1,10 @@
-//! The consensus crate: one Raft node as a machine without I/O, clock or randomness of its own.
+//! One Raft node as a state machine without I/O, clock or randomness of its own.
 //!
-//! In come ticks, messages of other nodes (untrusted bytes), proposals and reads. Out comes a `Ready`: what to write to
-//! disk, what to send before and after it is there, what is committed and may be applied. The driver of the node, which
-//! is the module on box spaces or the simulator on simulated disks, does what a `Ready` says and reports back with
-//! `persisted`. The algorithm is tikv's raft-rs; this crate keeps it away from all others, feeds it only messages that
-//! it can digest, and decides how its log looks on disk.
+//! Its inputs are ticks, untrusted messages from other nodes, proposals and reads. Its output is a `Ready`: the data to
+//! write, the messages to send before and after that write, and the committed entries to apply. The *driver* (the
+//! module on box spaces, or the simulator on simulated disks) executes each `Ready` and reports back with `persisted`.
+//! The algorithm is TiKV's raft-rs; this crate hides it from the others, validates its input, and defines the on-disk
+//! format.
 
 mod codec;
 mod config;

@@ -1,8 +1,8 @@
-//! The log as it is in memory: all entries after the last compaction, and what is kept beside them on disk.
+//! The in-memory Raft log: all entries after the last compaction, and the Raft state that is stored with them.
 //!
-//! It mirrors what has been handed out for writing, so it may be ahead of the disk; raft-rs counts only what `persisted`
-//! has reported. Comes from `bootstrap` (the first instance), `empty` (one that joins) or `restore` (one that comes
-//! back).
+//! It mirrors everything passed to the driver for writing, so it may be ahead of the disk; raft-rs counts only what
+//! `persisted` has reported. It is created by `bootstrap` (the first instance), `empty` (a joining one) or `restore` (a
+//! restarting one).
 
 use crate::codec;
 use crate::membership::Membership;
@@ -17,37 +17,39 @@ use std::collections::{BTreeSet, VecDeque};
 #[derive(Debug, Default)]
 pub struct Log {
     pub(crate) hard_state: HardState,
-    /// The members as of `applied`, as restored; the node keeps its own as it goes on.
+    /// The members as of `applied` when the log was restored; the node tracks later changes itself.
     pub(crate) membership: Membership,
-    /// How far the log was applied when it was restored.
+    /// The applied index when the log was restored.
     pub(crate) applied: u64,
     /// The last entry that is not in memory any more.
     compacted: Position,
     /// `entries[i]` has the index `compacted.index + 1 + i`.
     entries: VecDeque<Entry>,
-    /// Data and contexts of `entries`.
+    /// The total size of the data and contexts of `entries`.
     bytes: u64,
     /// A snapshot for followers that are too far behind, while one is needed.
     offer: Option<Snapshot>,
-    /// The followers that raft-rs asked a snapshot for in vain. A cell, for raft-rs asks through `&self`.
+    /// The followers for which raft-rs requested an unavailable snapshot. A cell, because raft-rs calls through
+    /// `&self`.
     wanting: RefCell<BTreeSet<RaftId>>,
 }
 
 impl Log {
-    /// The log of an instance that is to join: it knows nothing, not even its members.
+    /// Returns the log of a joining instance, without entries or members.
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// The log of the first instance of a cluster, and what to write before a node starts on it. It begins as if entry 1
-    /// had been compacted, so every other instance must begin from a snapshot and learns the members from it.
+    /// Returns the log of a cluster's first instance, and the data to persist before a node starts on it. The log
+    /// begins as if entry 1 had been compacted, so every other instance must start from a snapshot, which includes the
+    /// members.
     pub fn bootstrap(raft_id: RaftId) -> (Self, Persist) {
         Self::begin_at(Position { index: 1, term: 1 }, Membership::new([raft_id], []))
     }
 
-    /// A log that begins as if everything up to a position had been compacted, with these members, and what to write before
-    /// a node starts on it. No other log may have an entry at that position: then every other member begins from a
-    /// snapshot, and learns the members from it.
+    /// Returns a log that is compacted up to a position and has these members, and the data to persist before a node
+    /// starts on it. No other log may have an entry at that position, so that every other member starts from a snapshot
+    /// and learns the members from it.
     pub fn begin_at(compacted: Position, membership: Membership) -> (Self, Persist) {
         let log = Self {
             hard_state: HardState { term: compacted.term, vote: 0, commit: compacted.index },
@@ -65,8 +67,7 @@ impl Log {
         (log, Persist { state, ..Persist::default() })
     }
 
-    /// The log as it was written. Rows come in the order of their indices. Errors: `Corrupted`, when they do not fit
-    /// together.
+    /// Restores the log from stored rows, given in index order. Errors: `Corrupted` if they are inconsistent.
     pub fn restore(
         rows: impl IntoIterator<Item = LogRow>,
         state: impl IntoIterator<Item = (StateKey, Vec<u8>)>,
@@ -83,7 +84,7 @@ impl Log {
         for row in rows {
             let entry = codec::decode_entry(&row.bytes)?;
             if (entry.index, entry.term) != (row.index, row.term) {
-                return Err(codec::corrupted("an entry stands under the index or term of another"));
+                return Err(codec::corrupted("an entry is stored under the wrong index or term"));
             }
             let last = log.last();
             if entry.index != last.index + 1 || entry.term < last.term {
@@ -98,9 +99,9 @@ impl Log {
     fn check(&self) -> Result<()> {
         let (hard_state, last) = (&self.hard_state, self.last());
         let wrong = if hard_state.commit < self.compacted.index || hard_state.commit > last.index {
-            "what is committed is not in the log"
+            "the commit index is outside the log"
         } else if self.applied < self.compacted.index || self.applied > hard_state.commit {
-            "what is applied is not what is committed"
+            "the applied index is outside the committed entries"
         } else if hard_state.term < last.term {
             "an entry is from a later term than the node has seen"
         } else if self.applied > 0 && self.membership.voters.is_empty() {
@@ -111,13 +112,13 @@ impl Log {
         Err(codec::corrupted(wrong))
     }
 
-    /// How far the log was applied when it was restored: `Ready::committed` starts behind it.
+    /// Returns the applied index when the log was restored: `Ready::committed` starts after it.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// The applied entries after `index`, for a driver whose state is older than `applied`. Errors: `Corrupted`, when the
-    /// log does not reach back to it.
+    /// Returns the applied entries after `index`, for a driver whose state is older than `applied`. Errors: `Corrupted`
+    /// if some of them are compacted.
     pub fn replay(&self, index: u64) -> Result<impl Iterator<Item = Committed> + '_> {
         if index < self.compacted.index {
             return Err(codec::corrupted("entries that the state lacks are compacted"));
@@ -126,7 +127,7 @@ impl Log {
         Ok(self.entries.iter().filter(is_missing).cloned().map(committed))
     }
 
-    /// The entries behind `index`, committed or not.
+    /// Returns the entries after `index`, committed or not.
     pub(crate) fn behind(&self, index: u64) -> Vec<Committed> {
         self.entries.iter().filter(|entry| entry.index > index).cloned().map(committed).collect()
     }
@@ -143,7 +144,7 @@ impl Log {
         self.bytes
     }
 
-    /// The term of an entry that is here, or of the last that was compacted.
+    /// Returns the term of an entry in the log, or of the last compacted one.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         match index.checked_sub(self.compacted.index)? {
             0 => Some(self.compacted.term),
@@ -151,7 +152,7 @@ impl Log {
         }
     }
 
-    /// Appends entries in place of all from the first one's index on.
+    /// Appends entries, replacing any existing ones from the first new index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.compacted.index, "raft-rs rewrites what is compacted");
@@ -168,7 +169,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Drops all entries up to and with `index`; false when there are none.
+    /// Drops all entries up to and including `index`; false if there are none.
     pub(crate) fn compact(&mut self, index: u64) -> bool {
         let before = self.compacted;
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= index) {
@@ -178,7 +179,7 @@ impl Log {
         self.compacted != before
     }
 
-    /// Restarts behind a snapshot from the leader.
+    /// Restarts the log after a snapshot from the leader.
     pub(crate) fn install(&mut self, position: Position) {
         self.entries.clear();
         self.bytes = 0;
@@ -186,7 +187,7 @@ impl Log {
         self.offer = None;
     }
 
-    /// Whether raft-rs asked for a snapshot that was not there.
+    /// Whether raft-rs requested a snapshot that was not available.
     pub(crate) fn is_snapshot_wanted(&self) -> bool {
         !self.wanting.borrow().is_empty()
     }
@@ -216,7 +217,7 @@ impl Log {
         self.offer.is_some()
     }
 
-    /// The snapshot on offer, if the log goes on where it ends and it knows the follower as a member.
+    /// Returns the offered snapshot, if the log continues from it and it lists the follower as a member.
     fn offer_for(&self, to: RaftId) -> Option<&Snapshot> {
         self.offer.as_ref().filter(|snapshot| {
             let metadata = snapshot.get_metadata();
@@ -279,14 +280,14 @@ impl Storage for Log {
     }
 }
 
-/// What an entry takes beside its data: keys and numbers.
+/// The size of an entry apart from its data: keys and numbers.
 const ENTRY_OVERHEAD_BYTES: u64 = 24;
 
 fn entry_bytes(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len()) as u64
 }
 
-/// An entry as the driver sees it.
+/// Converts an entry to the driver's representation.
 pub(crate) fn committed(entry: Entry) -> Committed {
     let Entry { entry_type, term, index, data, context, .. } = entry;
     let payload = if entry_type == EntryType::EntryConfChangeV2 as i32 {
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_restored() {
+    fn a_persisted_log_is_restored() {
         let compacted = Position { index: 3, term: 1 };
         let log = Log::restore(rows(4..=7), state(6, 5, compacted)).unwrap();
         assert_eq!((log.last().index, log.applied(), log.bytes()), (7, 5, 40));
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_do_not_fit_are_corrupted() {
+    fn inconsistent_rows_are_reported_as_corrupted() {
         let compacted = Position { index: 3, term: 1 };
         let mut swapped = rows(4..=5);
         swapped[0].index = 5;
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_come_up_to_a_size_but_at_least_one() {
+    fn entries_respects_the_size_limit_but_returns_at_least_one() {
         let log = Log::restore(rows(1..=9), state(0, 0, Position::default())).unwrap();
         let count = |low, high, bytes_max| {
             log.entries(low, high, bytes_max, GetEntriesContext::empty(false)).map(|entries| entries.len()).ok()

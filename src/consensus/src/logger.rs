@@ -1,4 +1,4 @@
-//! raft-rs speaks `slog`; everything else here speaks `log`. What it says in passing is debugging to us.
+//! Forwards raft-rs's `slog` output to `log`, lowering its info messages to debug.
 
 use crate::config::Config;
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};

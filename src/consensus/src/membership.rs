@@ -1,4 +1,4 @@
-//! The members of the Raft group: voters and learners, and both halves of a change that is under way.
+//! The members of the Raft group: voters and learners, and both halves of a joint configuration.
 
 use crate::config::NUMBER_MAX;
 use model::{Code, Error, RaftId, Result};
@@ -6,17 +6,17 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The members of the group, each list ascending. Empty before an instance has heard from any leader.
+/// The members of the group, each list ascending. Empty until a leader has contacted the instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     pub voters: Vec<RaftId>,
     pub learners: Vec<RaftId>,
-    /// The voters from before the change that is under way; empty when none is. Until it is over, a decision needs a
-    /// majority of both.
+    /// The previous voters during a joint configuration; otherwise empty. While it lasts, a decision needs a majority
+    /// of both sets.
     pub voters_outgoing: Vec<RaftId>,
-    /// Outgoing voters that become learners when the change is over.
+    /// Outgoing voters that become learners when the joint configuration ends.
     pub learners_next: Vec<RaftId>,
-    /// Whether the leader ends the change by itself as soon as it is committed.
+    /// Whether the leader leaves the joint configuration automatically once it is committed.
     pub auto_leave: bool,
 }
 
@@ -25,7 +25,7 @@ impl Membership {
         Self { voters: sorted(voters), learners: sorted(learners), ..Self::default() }
     }
 
-    /// Whether a change is under way.
+    /// Whether this is a joint configuration.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
@@ -39,7 +39,7 @@ impl Membership {
         self.is_voter(raft_id) || self.learners.contains(&raft_id)
     }
 
-    /// Refuses what raft-rs would stumble over: a membership comes from disk or from another node.
+    /// Validates a membership from disk or from another node, which raft-rs would otherwise trust.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         let lists = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
         if lists.iter().any(|list| list.iter().any(|id| *id == 0 || *id >= NUMBER_MAX)) {
@@ -55,15 +55,15 @@ impl Membership {
             return Err("a learner is a voter too");
         }
         if self.learners_next.iter().any(|id| !self.voters_outgoing.contains(id) || self.voters.contains(id)) {
-            return Err("a coming learner is not an outgoing voter");
+            return Err("a future learner is not an outgoing voter");
         }
         if !self.is_joint() && self.auto_leave {
-            return Err("a change is to end that never began");
+            return Err("auto_leave is set without a joint configuration");
         }
         Ok(())
     }
 
-    /// The single changes that lead from here to the wanted voters and learners; empty when nothing is to do.
+    /// Returns the single-node changes that lead to the given voters and learners; empty if they are current.
     pub(crate) fn changes_to(&self, voters: &[RaftId], learners: &[RaftId]) -> Result<ConfChangeV2> {
         let wanted = Self::new(voters.iter().copied(), learners.iter().copied());
         if wanted.voters.len() != voters.len() || wanted.learners.len() != learners.len() {
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wanted_membership_becomes_the_fewest_steps() {
+    fn a_membership_change_has_the_fewest_steps() {
         let now = Membership::new([1, 2, 3], [4]);
         let steps = |voters: &[RaftId], learners: &[RaftId]| {
             let change = now.changes_to(voters, learners).unwrap();

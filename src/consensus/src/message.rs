@@ -1,8 +1,8 @@
-//! Messages between nodes: bytes in, and only what raft-rs can digest goes further.
+//! Decodes and validates Raft messages before they reach raft-rs.
 //!
-//! raft-rs trusts its peers: a message that contradicts itself or its log ends in a panic there. Instances of one cluster
-//! do authenticate each other, but one with a damaged disk or of another version must not take the others along. So
-//! each kind of message is checked here against what an honest node can send, before it is stepped.
+//! raft-rs trusts its peers and panics on a message that contradicts itself or the log. Instances do authenticate each
+//! other, but one with a damaged disk or another version must not crash the others. So each kind of message is checked
+//! against what a correct node can send.
 
 use crate::config::NUMBER_MAX;
 use crate::membership::Membership;
@@ -10,7 +10,7 @@ use model::{Code, Error, RaftId, Result};
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType, Message, MessageType};
 
-/// What is known of the receiver when a message arrives.
+/// The state of the receiving node, against which a message is validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receiver {
     pub raft_id: RaftId,
@@ -19,8 +19,8 @@ pub(crate) struct Receiver {
     pub is_leader: bool,
 }
 
-/// A message for this receiver, checked. Errors: `Argument`, with the reason; `Corrupted`, when the leader counts on
-/// entries that this node acknowledged and does not have.
+/// Decodes and validates a message. Errors: `Argument`, with the reason; `Corrupted` if the leader relies on entries
+/// that this node acknowledged but does not have.
 pub(crate) fn decode(bytes: &[u8], receiver: Receiver) -> Result<Message> {
     let message = Message::decode(bytes).map_err(|error| refused(&error.to_string()))?;
     check_envelope(&message, receiver)?;
@@ -29,7 +29,7 @@ pub(crate) fn decode(bytes: &[u8], receiver: Receiver) -> Result<Message> {
     Ok(message)
 }
 
-/// A message of this node with other data in its snapshot.
+/// Replaces the snapshot data in an outgoing message.
 ///
 /// Errors: `Argument`.
 pub fn with_snapshot_data(message: &[u8], change: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
@@ -59,7 +59,7 @@ fn check_envelope(message: &Message, receiver: Receiver) -> Result<()> {
         return Err(refused("a number is out of range"));
     }
     if message.request_snapshot != 0 {
-        return Err(refused("it asks for a snapshot that nobody here asks for"));
+        return Err(refused("snapshot requests are not supported"));
     }
     Ok(())
 }
@@ -67,8 +67,12 @@ fn check_envelope(message: &Message, receiver: Receiver) -> Result<()> {
 fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Result<()> {
     use MessageType::*;
     match kind {
-        MsgHup | MsgBeat | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum => Err(refused("it is no node's to send")),
-        MsgPropose | MsgTransferLeader => Err(refused("requests go to the leader by other ways")),
+        MsgHup | MsgBeat | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum => {
+            Err(refused("its kind is internal to a node"))
+        }
+        MsgPropose | MsgTransferLeader => {
+            Err(refused("proposals and leadership transfers are not forwarded through Raft"))
+        }
         MsgReadIndex => check_read(message, receiver),
         _ if message.term == 0 => Err(refused("it has no term")),
         MsgAppend => check_append(message),
@@ -80,10 +84,12 @@ fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Resul
                 message.commit, receiver.last_index
             ),
         )
-        .with_hint("its data folder was replaced by an older one, or its machine lost power: it takes another number")),
+        .with_hint(
+            "its data folder was replaced by an older one, or its machine lost power: it rejoins with a new Raft id",
+        )),
         MsgAppendResponse if receiver.is_leader && message.term == receiver.term => {
             match message.index.max(message.reject_hint) > receiver.last_index {
-                true => Err(refused("it acknowledges what was never sent")),
+                true => Err(refused("it acknowledges entries that were never sent")),
                 false => Ok(()),
             }
         }
@@ -93,7 +99,7 @@ fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Resul
 
 fn check_read(message: &Message, receiver: Receiver) -> Result<()> {
     if message.term != 0 || message.entries.len() != 1 {
-        return Err(refused("it is not one read"));
+        return Err(refused("it is not a valid read request"));
     }
     if !receiver.is_leader {
         return Err(refused("it is a read for the leader"));
@@ -103,7 +109,7 @@ fn check_read(message: &Message, receiver: Receiver) -> Result<()> {
 
 fn check_append(message: &Message) -> Result<()> {
     if (message.log_term == 0) != (message.index == 0) {
-        return Err(refused("the entry before its entries can not be"));
+        return Err(refused("its previous index and term are inconsistent"));
     }
     let (mut index, mut term) = (message.index, message.log_term);
     for entry in &message.entries {
@@ -124,7 +130,7 @@ fn check_entry(entry: &Entry) -> Result<()> {
     }
 }
 
-/// The change of members that an entry carries.
+/// Decodes the membership change in an entry.
 pub(crate) fn decode_change(data: &[u8]) -> Result<ConfChangeV2> {
     let change = ConfChangeV2::decode(data).map_err(|error| refused(&error.to_string()))?;
     let known = change.changes.iter().all(|step| {
@@ -140,7 +146,7 @@ fn check_snapshot(message: &Message) -> Result<()> {
     let metadata = message.get_snapshot().get_metadata();
     let is_placed = (1..NUMBER_MAX).contains(&metadata.index) && (1..=message.term).contains(&metadata.term);
     if !is_placed {
-        return Err(refused("its snapshot has no place in the log"));
+        return Err(refused("its snapshot has an invalid index or term"));
     }
     let state = metadata.get_conf_state();
     let membership = Membership::from(state);
@@ -159,7 +165,7 @@ fn refused(why: &str) -> Error {
     Error::new(Code::Argument, format!("a Raft message was refused: {why}"))
 }
 
-/// One line that says what a message is, for logs and tests.
+/// Describes a message in one line, for logs and tests.
 pub fn describe(bytes: &[u8]) -> String {
     let Ok(message) = Message::decode(bytes) else { return format!("{} bytes of garbage", bytes.len()) };
     let kind = MessageType::from_i32(message.msg_type).map_or("Unknown".to_owned(), |kind| format!("{kind:?}"));
@@ -204,7 +210,7 @@ fn describe_entry(entry: &Entry) -> String {
     format!("{}@{} {what}", entry.index, entry.term).trim_end().to_owned()
 }
 
-/// `+1 ~2 -3`: a voter comes, a learner comes, a member goes. `leave` ends a joint change.
+/// Formats a change as `+1 ~2 -3`: add a voter, add a learner, remove a member. `leave` ends a joint configuration.
 fn describe_change(change: &ConfChangeV2) -> String {
     let steps = change.changes.iter().map(|step| {
         let sign = match ConfChangeType::from_i32(step.change_type) {

@@ -1,4 +1,4 @@
-//! The node: everything that may happen to it from outside. What it wants done comes out in `handout.rs`.
+//! The Raft node and its inputs. Its output is built in `output.rs`.
 
 use crate::config::Config;
 use crate::handout::Outstanding;
@@ -16,45 +16,45 @@ use raft::eraftpb::{ConfChangeV2, Message, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long one voter lets another try first, when the leader is gone.
+/// The delay between the election attempts of successive voters after the leader's process has exited.
 const TICKS_A_TURN: usize = 2;
 
 /// One Raft node.
 ///
-/// Should a call panic, which only a defect of ours or of raft-rs can bring about, the node refuses every later call
-/// with `Internal`: what a half-done step leaves behind must not vote.
+/// If a call panics, which takes a bug here or in raft-rs, the node refuses all later calls with `Internal`: a
+/// half-updated node must not vote.
 pub struct Node {
     pub(crate) config: Config,
     pub(crate) raw: RawNode<Log>,
     pub(crate) reads: Reads,
     rng: Rng,
-    /// After how many silent ticks this node stands for election; drawn again each time it does.
+    /// The ticks without a leader after which this node starts an election; randomised again for each election.
     election_timeout_ticks: u32,
-    /// The members as of the last entry handed out.
+    /// The members as of `last_returned`.
     pub(crate) membership: Membership,
-    /// The last entry handed out for applying.
+    /// The last entry returned to the driver for applying.
     pub(crate) handed_out: u64,
-    /// What the driver reported durable: the last entry applied, and the members as of then.
+    /// The last applied entry that the driver reported durable, and the members as of that entry.
     pub(crate) applied: u64,
     pub(crate) applied_membership: Membership,
-    /// What was handed out and is not reported yet, oldest first.
+    /// The `Ready`s that are not reported durable yet, oldest first.
     pub(crate) outstanding: VecDeque<Outstanding>,
-    /// The last `Ready` that brings a new term or vote to the disk, until it is there.
+    /// The number of the last `Ready` with a new term or vote, until it is durable.
     pub(crate) vote_underway: Option<u64>,
-    /// Whether the log in memory was compacted and the one on disk was not told yet.
+    /// Whether the in-memory log was compacted and the compaction is not in a `Ready` yet.
     pub(crate) is_compaction_due: bool,
-    /// Followers that a snapshot was sent to: how many ticks they have left to report on it.
+    /// For each follower that a snapshot was sent to, the ticks left until the transfer times out.
     pub(crate) snapshots: BTreeMap<RaftId, u32>,
     offer_ticks_left: u32,
-    /// Bytes of the snapshot on offer that the driver sends beside its message.
+    /// The size of the part of the offered snapshot that the driver sends outside the Raft message.
     pub(crate) offer_bytes_beside: usize,
-    /// Whether the driver was told that a snapshot is wanted; it is told again with the next tick.
+    /// Whether a `Ready` has requested a snapshot; reset on each tick, so that the request is repeated.
     pub(crate) is_snapshot_announced: bool,
     pub(crate) is_broken: bool,
 }
 
 impl Node {
-    /// A node on this log, as a follower. Errors: `Config`.
+    /// Creates a follower on this log. Errors: `Config`.
     pub fn new(config: Config, log: Log) -> Result<Self> {
         config.check()?;
         let (applied, membership) = (log.applied(), log.membership.clone());
@@ -85,8 +85,9 @@ impl Node {
         Ok(node)
     }
 
-    /// Takes a message of another node. Errors: `Argument` for what no honest node sends here, `Corrupted` when the leader
-    /// counts on entries that this node lost, or has lost some that are committed here; the node is as it was.
+    /// Handles a message from another node. Errors, which leave the node unchanged: `Argument` for a message that no
+    /// correct node sends; `Corrupted` if the leader relies on entries that this node lost, or has lost entries that
+    /// are committed here.
     pub fn step(&mut self, bytes: &[u8]) -> Result<()> {
         self.enter(|node| {
             let message = message::decode(bytes, node.receiver())?;
@@ -97,7 +98,7 @@ impl Node {
                     | MessageType::MsgRequestVoteResponse
                     | MessageType::MsgRequestPreVoteResponse
             );
-            // raft-rs lets no node lead whose log is not on disk, and panics rather than wait.
+            // raft-rs panics if a node wins an election before its log is on disk.
             if is_vote && !node.is_log_on_disk() {
                 return Ok(());
             }
@@ -108,7 +109,7 @@ impl Node {
         })
     }
 
-    /// One tick of the driver's clock has passed.
+    /// Advances the node's clock by one tick.
     pub fn tick(&mut self) -> Result<()> {
         self.enter(|node| {
             if node.reads.tick(node.config.heartbeat_ticks) {
@@ -126,16 +127,16 @@ impl Node {
         })
     }
 
-    /// Appends an entry to the leader's log. It is done when an entry with this very position is committed, and lost when
-    /// another term's entry is committed at its index. `context` comes back with the entry, on every node. Errors:
-    /// `NoLeader` when this node does not lead or has no majority behind it, `LimitExceeded`, `Argument`: in all of
-    /// them nothing was appended.
+    /// Appends an entry to the leader's log. The proposal succeeds when an entry with the returned position is
+    /// committed, and is lost when another term's entry is committed at that index. `context` is delivered with the
+    /// entry on every node. Errors, with nothing appended: `NoLeader` if this node is not the leader or has no
+    /// majority, `LimitExceeded`, `Argument`.
     pub fn propose(&mut self, data: Vec<u8>, context: Vec<u8>) -> Result<Position> {
         self.enter(|node| {
             node.check_leader()?;
             let bytes = data.len() + context.len();
             if bytes == 0 {
-                return Err(Error::new(Code::Argument, "a proposal can not be empty"));
+                return Err(Error::new(Code::Argument, "a proposal cannot be empty"));
             }
             if bytes > node.config.entry_bytes_max {
                 let limit = node.config.entry_bytes_max;
@@ -149,9 +150,9 @@ impl Node {
         })
     }
 
-    /// Appends a change to exactly these voters and learners, None when they are the members already. A change of more
-    /// than one member goes through a joint configuration and the leader ends that by itself. Errors: as `propose`,
-    /// and `Conflict` while an earlier change may still be under way.
+    /// Proposes a change to exactly these voters and learners; None if they are the members already. A change of more
+    /// than one member uses a joint configuration, which the leader leaves automatically. Errors: as for `propose`, and
+    /// `Conflict` while an earlier change may still be in progress.
     pub fn propose_members(
         &mut self,
         voters: &[RaftId],
@@ -161,7 +162,7 @@ impl Node {
         self.enter(|node| {
             node.check_leader()?;
             if node.membership.is_joint() || node.raw.raft.has_pending_conf() {
-                return Err(Error::new(Code::Conflict, "another change of the Raft members is under way"));
+                return Err(Error::new(Code::Conflict, "another change of the Raft members is in progress"));
             }
             let change: ConfChangeV2 = node.membership.changes_to(voters, learners)?;
             if change.changes.is_empty() {
@@ -172,33 +173,33 @@ impl Node {
         })
     }
 
-    /// Asks for an index as of which the state holds everything that was committed anywhere before this call.
-    /// `context`, the caller's own name for the read, comes back in `Ready::reads`; a read without a majority waits
-    /// until there is one. Errors: `LimitExceeded`.
+    /// Starts a linearizable read. `context`, the caller's id for it, appears in `Ready::reads` once the state includes
+    /// everything that was committed anywhere before this call. Without a majority the read waits. Errors:
+    /// `LimitExceeded`.
     pub fn read_index(&mut self, context: u64) -> Result<()> {
         self.enter(|node| node.reads.add(context))
     }
 
-    /// Forgets a read that is not waited for any more: the leader is not asked again for its sake.
+    /// Drops a read that nobody waits for any more, so that it causes no further requests to the leader.
     pub fn forget_read(&mut self, context: u64) {
         self.reads.forget(context);
     }
 
-    /// Stands for election now. Errors: `NotReady` when this node has no vote or its log is not on disk yet.
+    /// Starts an election now. Errors: `NotReady` if this node is not a voter or its log is not on disk yet.
     pub fn campaign(&mut self) -> Result<()> {
         self.enter(|node| {
             if node.raw.raft.state == StateRole::Leader {
                 return Ok(());
             }
             if !node.raw.raft.promotable() || !node.is_log_on_disk() {
-                return Err(Error::new(Code::NotReady, "this instance can not stand for election now"));
+                return Err(Error::new(Code::NotReady, "this instance cannot stand for election now"));
             }
             node.stand_for_election()
         })
     }
 
-    /// The leader's process has ended, as the driver knows: this node does not wait for its silence to last. It gives its
-    /// vote to others from now on, and stands for election itself in a few ticks, one voter after the other.
+    /// Reports that the leader's process has exited, so that this node need not wait for the election timeout. It
+    /// grants votes from now on, and starts an election in a few ticks, staggered by Raft id.
     pub fn leader_is_gone(&mut self, leader: RaftId) -> Result<()> {
         self.enter(|node| {
             if node.raw.raft.state != StateRole::Follower || node.raw.raft.leader_id != leader {
@@ -212,8 +213,8 @@ impl Node {
         })
     }
 
-    /// Hands the leadership to another voter, as soon as that one has the whole log. Proposals are refused meanwhile; after
-    /// an election timeout the attempt is over. Errors: `NoLeader`, `Argument`.
+    /// Transfers the leadership to another voter as soon as that has the whole log. Proposals are refused meanwhile;
+    /// the attempt is abandoned after an election timeout. Errors: `NoLeader`, `Argument`.
     pub fn transfer_leader(&mut self, to: RaftId) -> Result<()> {
         self.enter(|node| {
             node.check_leader()?;
@@ -225,7 +226,7 @@ impl Node {
         })
     }
 
-    /// Messages to this node were lost: the leader stops pipelining and looks where their logs meet.
+    /// Reports that messages to a node were lost. The leader stops pipelining and probes for the last matching entry.
     pub fn unreachable(&mut self, raft_id: RaftId) -> Result<()> {
         self.enter(|node| {
             node.raw.report_unreachable(raft_id);
@@ -233,19 +234,19 @@ impl Node {
         })
     }
 
-    /// The follower has been sent all of its snapshot.
+    /// Reports that the follower has been sent its whole snapshot.
     pub fn snapshot_finished(&mut self, raft_id: RaftId) -> Result<()> {
         self.report_snapshot(raft_id, SnapshotStatus::Finish)
     }
 
-    /// The snapshot did not get to the follower; it will be sent another.
+    /// Reports that the snapshot did not reach the follower, which will be sent another.
     pub fn snapshot_failed(&mut self, raft_id: RaftId) -> Result<()> {
         self.report_snapshot(raft_id, SnapshotStatus::Failure)
     }
 
-    /// Answers `Ready::snapshot_wanted`: `data` is the state with exactly the entries up to `index` applied, which must be
-    /// `Status::applied`. It is kept for the followers that need it, for `snapshot_ticks`. `bytes_beside` is what the driver
-    /// sends them of the state in ways of its own: a follower has more time for more of it. Errors: `Argument`.
+    /// Supplies the snapshot that `Ready::snapshot_wanted` requested. `data` is the state at `index`, which must be
+    /// `Status::applied`. It is kept for `snapshot_ticks`. `bytes_beside` is the size of the state that the driver
+    /// transfers separately, which extends the timeout. Errors: `Argument`.
     pub fn provide_snapshot(&mut self, index: u64, data: Vec<u8>, bytes_beside: usize) -> Result<()> {
         self.enter(|node| {
             let term = node.raw.store().term_at(index).filter(|_| index == node.applied && index > 0);
@@ -274,13 +275,13 @@ impl Node {
         self.raw.store().has_offer()
     }
 
-    /// Forgets the entries up to and with `index`, in memory now and on disk with the next `Ready`. A follower that lacks
-    /// one of them will need a snapshot. Errors: `Argument` when they are not all applied.
+    /// Drops the entries up to and including `index`, in memory now and on disk with the next `Ready`. A follower that
+    /// lacks one of them will need a snapshot. Errors: `Argument` if they are not all applied.
     pub fn compact(&mut self, index: u64) -> Result<()> {
         self.enter(|node| {
             if index > node.applied {
                 let applied = node.applied;
-                let text = format!("entries up to {index} can not be forgotten, {applied} are applied");
+                let text = format!("entries up to {index} cannot be compacted, {applied} are applied");
                 return Err(Error::new(Code::Argument, text));
             }
             node.is_compaction_due |= node.raw.mut_store().compact(index);
@@ -288,8 +289,7 @@ impl Node {
         })
     }
 
-    /// The entries behind those that are applied, for a recovery that has to make do with this log: whether they are
-    /// committed is not known.
+    /// Returns the entries after the applied ones, for a recovery that has only this log. They may be uncommitted.
     pub fn rest(&self) -> Vec<Committed> {
         self.raw.store().behind(self.applied)
     }
@@ -354,7 +354,7 @@ impl Node {
         self.raw.store().term_at(index).map(|term| Position { index, term })
     }
 
-    /// Runs a step that must be done wholly or not at all.
+    /// Runs a step, and leaves the node marked as broken if it panics.
     pub(crate) fn enter<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.is_broken {
             return Err(Error::internal("Raft has failed in this process").with_hint("restart the instance"));
@@ -370,8 +370,8 @@ impl Node {
         self.raw.read_index(ticket.to_vec());
     }
 
-    /// The leader has the entries that are committed here, if it has not lost the end of its log. Those that are compacted
-    /// are not looked at, nor those that a snapshot replaces which is not on disk yet.
+    /// Checks that the leader's append agrees with the entries committed here, as it must unless the leader lost the
+    /// end of its log. Compacted entries are skipped, as are those replaced by a snapshot that is not on disk yet.
     fn check_committed(&self, message: &Message) -> Result<()> {
         if message.get_msg_type() != MessageType::MsgAppend || message.term < self.raw.raft.term {
             return Ok(());
@@ -387,15 +387,13 @@ impl Node {
             None => Ok(()),
             Some((index, _)) => Err(Error::new(
                 Code::Corrupted,
-                format!(
-                    "the leader has another entry {index} than the one that is committed here: it lost its log's end"
-                ),
+                format!("the leader's entry {index} differs from the one committed here: it lost the end of its log"),
             )),
         }
     }
 
-    /// A voter drops a silent leader when it stands for election. A learner never stands, and raft-rs would have it name
-    /// that leader for ever.
+    /// Whether the leader has been silent for too long. A voter forgets such a leader when it starts an election, but a
+    /// learner never starts one, so raft-rs would report that leader forever.
     fn is_leader_silent(&self) -> bool {
         let raft = &self.raw.raft;
         raft.state == StateRole::Follower && raft.election_elapsed > 2 * self.config.election_ticks as usize
@@ -450,8 +448,8 @@ impl Node {
         })
     }
 
-    /// Counts down the time of snapshots: one that is kept for ever only takes memory, one that got lost is waited for
-    /// for ever, and a request for one that was not answered must be made again.
+    /// Advances the snapshot timers: frees an expired offer, repeats an unfulfilled snapshot request, and fails
+    /// transfers that have timed out.
     fn tick_snapshots(&mut self) {
         if self.offer_ticks_left > 0 {
             self.offer_ticks_left -= 1;
@@ -481,7 +479,7 @@ impl Node {
     }
 }
 
-/// The bytes of a message that raft-rs wants sent.
+/// Encodes an outgoing raft-rs message.
 pub(crate) fn encode(message: &Message) -> Vec<u8> {
     message.encode_to_vec()
 }

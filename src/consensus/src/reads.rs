@@ -1,26 +1,26 @@
-//! Linearizable reads: which are waiting, which were asked about, which may be answered.
+//! Tracks linearizable reads, which use Raft's ReadIndex protocol.
 //!
-//! All reads that arrive before one `Ready` share one question to the leader. A question that gets lost, or that a leader
-//! drops because it is too new, is simply asked again: the answer to a later question answers all reads asked before.
+//! All reads that arrive before one `Ready` share one request to the leader. A request that is lost, or that a newly
+//! elected leader drops, is simply repeated: the response to a later request covers all earlier reads.
 
 use crate::config::Config;
 use crate::rng::Rng;
 use model::{Code, Error, RaftId, Result};
 use std::collections::VecDeque;
 
-/// The length of a question's ticket on the wire: raft id, nonce of this start, number.
+/// The length of a request's ticket on the wire: Raft id, nonce of this start, request number.
 pub(crate) const TICKET_BYTES: usize = 24;
 
 #[derive(Debug)]
 pub(crate) struct Reads {
     raft_id: RaftId,
-    /// Tells the tickets of this start from those of an earlier one, whose late answers would be too old.
+    /// Distinguishes the tickets of this start from those of an earlier one, whose late responses would be stale.
     nonce: u64,
     reads_max: usize,
-    /// The number of the last question asked.
+    /// The number of the last request sent.
     asked: u64,
     ticks_since_asked: u32,
-    /// (the question that covers it, context), oldest first. Questions above `asked` are still to be asked.
+    /// (number of the covering request, context), oldest first. Requests above `last_request` are not sent yet.
     waiting: VecDeque<(u64, u64)>,
     /// (index that must be applied first, context).
     answered: Vec<(u64, u64)>,
@@ -47,18 +47,18 @@ impl Reads {
         Ok(())
     }
 
-    /// Forgets a read that is not waited for any more.
+    /// Drops a read that nobody waits for any more.
     pub fn forget(&mut self, context: u64) {
         self.waiting.retain(|(_, waiting)| *waiting != context);
         self.answered.retain(|(_, answered)| *answered != context);
     }
 
-    /// Whether there are reads that no question covers yet.
+    /// Whether there are reads that no sent request covers.
     pub fn is_question_due(&self) -> bool {
-        self.waiting.back().is_some_and(|(question, _)| *question > self.asked)
+        self.waiting.back().is_some_and(|(request, _)| *request > self.asked)
     }
 
-    /// The ticket of the next question.
+    /// Starts the next request and returns its ticket.
     pub fn ask(&mut self) -> [u8; TICKET_BYTES] {
         self.asked += 1;
         self.ticks_since_asked = 0;
@@ -69,21 +69,22 @@ impl Reads {
         ticket
     }
 
-    /// Time goes by; true when the question must be asked again.
-    pub fn tick(&mut self, patience_ticks: u32) -> bool {
+    /// Advances the timer. Returns true if the request must be repeated.
+    pub fn tick(&mut self, timeout_ticks: u32) -> bool {
         self.ticks_since_asked = self.ticks_since_asked.saturating_add(1);
-        !self.waiting.is_empty() && self.ticks_since_asked >= patience_ticks
+        !self.waiting.is_empty() && self.ticks_since_asked >= timeout_ticks
     }
 
-    /// The leader's answer: what was committed when the question reached it. Foreign tickets are ignored.
+    /// Records the leader's response: its commit index when the request arrived. Tickets of other nodes or starts are
+    /// ignored.
     pub fn answer(&mut self, ticket: &[u8], index: u64) {
-        let Some((head, question)) = ticket.split_at_checked(16) else { return };
-        let Ok(question) = question.try_into().map(u64::from_be_bytes) else { return };
+        let Some((head, request)) = ticket.split_at_checked(16) else { return };
+        let Ok(request) = request.try_into().map(u64::from_be_bytes) else { return };
         let is_ours = head[..8] == self.raft_id.to_be_bytes() && head[8..] == self.nonce.to_be_bytes();
-        if !is_ours || question > self.asked {
+        if !is_ours || request > self.asked {
             return;
         }
-        while let Some((_, context)) = self.waiting.pop_front_if(|(asked, _)| *asked <= question) {
+        while let Some((_, context)) = self.waiting.pop_front_if(|(asked, _)| *asked <= request) {
             self.answered.push((index, context));
         }
     }
@@ -92,7 +93,7 @@ impl Reads {
         self.answered.iter().any(|(index, _)| *index <= applied)
     }
 
-    /// The contexts of the reads that a state with `applied` may answer.
+    /// Removes the reads that can be served once `applied` is applied, and returns their contexts.
     pub fn take_servable(&mut self, applied: u64) -> Vec<u64> {
         self.answered.extract_if(.., |(index, _)| *index <= applied).map(|(_, context)| context).collect()
     }
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_answer_answers_all_earlier_reads() {
+    fn a_later_response_covers_all_earlier_reads() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
         reads.ask();
@@ -118,11 +119,11 @@ mod tests {
         reads.answer(&second, 7);
         assert_eq!(reads.take_servable(6), []);
         assert_eq!(reads.take_servable(7), [10, 11]);
-        assert!(reads.is_question_due(), "12 came after the second question");
+        assert!(reads.is_question_due(), "12 came after the second request");
     }
 
     #[test]
-    fn an_early_answer_does_not_answer_later_reads() {
+    fn an_earlier_response_does_not_cover_later_reads() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
         let first = reads.ask();
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_is_not_asked_again() {
+    fn a_dropped_read_is_not_requested_again() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
         let first = reads.ask();

@@ -1,11 +1,11 @@
-//! What a node wants done: the whole contract between this crate and its driver.
+//! `Ready` and its parts: the contract between this crate and its driver.
 
 use crate::membership::Membership;
 use crate::status::Role;
 use model::RaftId;
 
-/// A position in the log. An entry keeps its position for good only once it is committed: the same index under another
-/// term is another entry.
+/// A position in the log. It is final only once the entry is committed: the same index with another term is another
+/// entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub index: u64,
@@ -17,44 +17,43 @@ pub struct Position {
 /// 2. in one transaction: load `snapshot` into the state, write `persist`, apply `committed`, in this order;
 /// 3. once that is durable: send `messages_after` and call `Node::persisted(number)`.
 ///
-/// Several may be under way at once as long as each step is done in the order of the numbers; the node takes other calls
-/// meanwhile. A driver that fails to write tries again, as a slow disk would, or ends the node and starts another from what is
-/// on disk.
+/// Several may be in progress at once, as long as each step is done in `number` order; the node accepts other calls
+/// meanwhile. After a failed write the driver either retries, or drops the node and restores another from disk.
 #[derive(Debug, Default)]
 pub struct Ready {
     pub number: u64,
-    /// May leave before anything is written: a leader's appends go out while its own disk works. Empty while the term that
-    /// it leads in is not on disk itself.
+    /// Messages that may be sent before the write, so that a leader replicates in parallel with its own disk. Empty
+    /// while the leader's term is not on disk yet.
     pub messages: Vec<Outgoing>,
-    /// The state of the cluster as of `snapshot.position`, in place of all that was applied before.
+    /// The state of the cluster as of `snapshot.position`, which replaces everything applied before.
     pub snapshot: Option<Snapshot>,
     pub persist: Persist,
     /// Entries to apply, in order, each exactly once in the life of the log.
     pub committed: Vec<Committed>,
     pub messages_after: Vec<Outgoing>,
-    /// Reads (by the context given to `read_index`) that may be answered from the state once `committed` is applied.
+    /// The contexts, as passed to `read_index`, of the reads that may be served once `committed` is applied.
     pub reads: Vec<u64>,
-    /// The members, when they changed with this.
+    /// The new members, if they changed.
     pub membership: Option<Membership>,
     /// The leader and this node's role, when one of them changed: (leader, own role, term).
     pub leadership: Option<(Option<RaftId>, Role, u64)>,
-    /// A follower needs what the log no longer has: call `Node::provide_snapshot` when this has been persisted.
+    /// A follower needs compacted entries: call `Node::provide_snapshot` once this `Ready` is persisted.
     pub snapshot_wanted: bool,
 }
 
 impl Ready {
-    /// Whether step 2 has anything to do. Without, step 3 still waits for the `Ready`s before.
+    /// Whether step 2 has anything to do. Even if not, step 3 must wait for the earlier `Ready`s.
     pub fn has_writes(&self) -> bool {
         self.snapshot.is_some() || !self.persist.is_empty() || !self.committed.is_empty()
     }
 }
 
-/// What to write, in one transaction and in the order of the fields. Rows are opaque: `Log::restore` reads them.
+/// The writes of one transaction, in the order of the fields. Rows are opaque: `Log::restore` reads them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Persist {
     /// Delete the log's rows from this index on.
     pub truncate_from: Option<u64>,
-    /// Delete the log's rows up to and with this index.
+    /// Delete the log's rows up to and including this index.
     pub compact_to: Option<u64>,
     /// Insert these rows into the log.
     pub entries: Vec<LogRow>,
@@ -76,7 +75,7 @@ pub struct LogRow {
     pub bytes: Vec<u8>,
 }
 
-/// The keys beside the log.
+/// The keys of the Raft state that is stored with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StateKey {
     /// Term, vote and commit index.
@@ -85,7 +84,7 @@ pub enum StateKey {
     Membership,
     /// The last entry that is no longer in the log.
     Compacted,
-    /// How far the log is applied.
+    /// The index of the last applied entry.
     Applied,
 }
 
@@ -107,7 +106,7 @@ impl StateKey {
     }
 }
 
-/// A message on its way to another node.
+/// A message to send to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
     pub to: RaftId,
@@ -132,9 +131,9 @@ pub struct Committed {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// What was proposed.
+    /// A proposal.
     Data { data: Vec<u8>, context: Vec<u8> },
-    /// A step of a change of members. What came of it is in `Ready::membership`.
+    /// A step of a membership change. Its result is in `Ready::membership`.
     Members { context: Vec<u8> },
     /// A new leader's first entry.
     Empty,

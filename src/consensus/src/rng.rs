@@ -1,4 +1,4 @@
-//! A small seeded generator: the only source of randomness in this crate, so that one seed means one run.
+//! A small seeded generator: the only source of randomness in this crate, so that a seed reproduces a run.
 
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", 2014). Not for secrets.
 #[derive(Clone, Debug)]
@@ -19,18 +19,18 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number from `low` to `high - 1`; `low` when the range is empty.
+    /// Returns a number from `low` to `high - 1`; `low` if the range is empty.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         let width = high.saturating_sub(low).max(1);
         low + ((u128::from(self.draw()) * u128::from(width)) >> 64) as u64
     }
 
-    /// True in `numerator` of `denominator` cases.
+    /// Returns true with probability `numerator / denominator`.
     pub fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
         self.range(0, denominator) < numerator
     }
 
-    /// One of `items`; None when there is none.
+    /// Returns a random item; None if there are none.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(self.range(0, items.len() as u64) as usize)
     }
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_reached_at_both_ends_and_never_left() {
+    fn range_covers_all_values_and_stays_in_bounds() {
         let mut rng = Rng::new(1);
         let mut seen = [0; 5];
         for _ in 0..1000 {

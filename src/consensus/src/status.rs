@@ -1,4 +1,4 @@
-//! How a node sees itself and, as a leader, its followers.
+//! The status of a Raft node and, on the leader, of its followers.
 
 use crate::membership::Membership;
 use model::RaftId;
@@ -7,7 +7,7 @@ use model::RaftId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
     Follower,
-    /// Asks whether it could win an election, which disturbs no other node.
+    /// Checks whether it could win an election (pre-vote), without disturbing other nodes.
     PreCandidate,
     Candidate,
     Leader,
@@ -39,31 +39,31 @@ pub struct Status {
     pub last_index: u64,
     /// The term of the last entry.
     pub last_term: u64,
-    /// What the log holds in memory: data and contexts.
+    /// The size of the data and contexts in the in-memory log.
     pub log_bytes: u64,
     pub membership: Membership,
     /// All other members by id, on the leader; empty elsewhere.
     pub followers: Vec<Follower>,
 }
 
-/// What a leader knows of another member.
+/// The leader's view of another member's replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower {
     pub raft_id: RaftId,
-    /// The last entry up to which the member's log is known to be the leader's.
+    /// The last index at which the member's log is known to match the leader's.
     pub matched: u64,
     pub state: FollowerState,
-    /// Whether the member was heard from since the leader last looked for its majority.
+    /// Whether the member has responded since the leader's last quorum check.
     pub is_active: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerState {
-    /// The leader looks for where their logs meet, one message at a time.
+    /// The leader searches for the last matching entry, one message at a time.
     Probe,
     /// Appends are pipelined.
     Replicate,
-    /// A snapshot is on its way.
+    /// A snapshot is being sent.
     Snapshot,
 }
 

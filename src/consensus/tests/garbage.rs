@@ -1,4 +1,4 @@
-//! Whatever arrives, no node panics: messages of a living cluster, changed at random, and plain garbage.
+//! No input makes a node panic: randomly mutated messages of a running cluster, and plain garbage.
 
 mod common;
 
@@ -19,7 +19,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// A message that differs from an honest one in a few places.
+/// Mutates a valid message in a few places.
 fn distort(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
     if rng.chance(1, 4) {
         let mut bytes = bytes.to_vec();
@@ -70,8 +70,8 @@ fn distorted_snapshot(rng: &mut Rng, number: u64) -> Snapshot {
     Snapshot { data: Vec::new(), metadata: Some(metadata) }
 }
 
-/// Lives on for a while, with every message followed by distorted ones. The members may end up anywhere, as liars among
-/// them can always have it: what may not be is a panic.
+/// Runs a cluster in which every message is followed by mutated ones. Forged messages can lead to any state, so only
+/// the absence of panics is checked.
 fn live(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut cluster = cluster();
@@ -109,7 +109,7 @@ fn distorted_messages_never_panic() {
 }
 
 #[test]
-fn messages_that_are_not_for_this_node_or_no_node_s_to_send_are_refused() {
+fn misaddressed_and_node_internal_messages_are_refused() {
     let mut cluster = cluster();
     let honest = Message { msg_type: 8, to: 1, from: 2, term: 2, ..Message::default() };
     let heartbeat = |message: Message| message.encode_to_vec();
@@ -133,10 +133,10 @@ fn messages_that_are_not_for_this_node_or_no_node_s_to_send_are_refused() {
     assert_eq!(cluster.node(1).step(b"\xff\xff").unwrap_err().code, Code::Argument);
 }
 
-/// A node that comes back with an empty disk under its old number is told so, instead of taking part with a log that others
-/// have counted on.
+/// A node that returns with an empty disk under its old id gets an error, instead of participating without entries that
+/// others rely on.
 #[test]
-fn a_node_that_lost_its_log_says_so() {
+fn a_node_that_lost_its_log_reports_corruption() {
     let mut cluster = cluster();
     cluster.start(3, Disk::default());
     (0..2).for_each(|_| cluster.node(1).tick().unwrap());
@@ -149,9 +149,9 @@ fn a_node_that_lost_its_log_says_so() {
     assert_eq!(refusals, [Code::Corrupted]);
 }
 
-/// The only voter comes back without entries that its learner has applied, and appends others in their place.
+/// The only voter restarts without entries that its learner has applied, and appends others in their place.
 #[test]
-fn a_learner_notices_that_its_leader_lost_what_was_committed() {
+fn a_learner_detects_that_its_leader_lost_committed_entries() {
     let mut cluster = Cluster::default();
     cluster.bootstrap(1);
     cluster.start(2, Disk::default());
@@ -179,8 +179,8 @@ fn a_learner_notices_that_its_leader_lost_what_was_committed() {
     assert!(refusals.contains(&(2, Code::Corrupted)), "{refusals:?}");
 }
 
-/// A snapshot has arrived and is not on disk yet: the entries there, which another leader never committed, are not what is
-/// committed here, when an append that the snapshot overtook has others in their place.
+/// While a received snapshot is not on disk yet, the old uncommitted entries that it replaces must not be compared with
+/// a delayed append.
 #[test]
 fn entries_that_a_snapshot_replaces_do_not_count_as_committed() {
     let mut cluster = cluster();

@@ -1,4 +1,4 @@
-//! What a node bounds: the size of a proposal, what waits for a majority, what one message or one `Ready` carries.
+//! A node's limits: the size of a proposal, of uncommitted entries, of one message and of one `Ready`.
 
 mod common;
 
@@ -8,7 +8,7 @@ use model::Code;
 use prost::Message as _;
 use raft::eraftpb::Message;
 
-/// The leader of two voters, the other of which never answers again.
+/// Returns the leader of two voters, whose follower never responds again.
 fn lonely_leader(tune: fn(&mut Config)) -> Node {
     let mut cluster = Cluster { tune: Some(tune), ..Cluster::default() };
     cluster.bootstrap(1);
@@ -21,14 +21,14 @@ fn lonely_leader(tune: fn(&mut Config)) -> Node {
 }
 
 #[test]
-fn a_proposal_is_bounded() {
+fn the_size_of_a_proposal_is_limited() {
     let mut node = lonely_leader(|config| config.entry_bytes_max = 10);
     assert_eq!(node.propose(vec![0; 8], vec![0; 3]).unwrap_err().code, Code::LimitExceeded);
     node.propose(vec![0; 8], vec![0; 2]).unwrap();
 }
 
 #[test]
-fn what_waits_for_a_majority_is_bounded() {
+fn the_size_of_uncommitted_entries_is_limited() {
     let mut node = lonely_leader(|config| config.uncommitted_bytes_max = 100);
     let accepted = (0..20).take_while(|_| node.propose(vec![0; 10], Vec::new()).is_ok()).count();
     assert_eq!(accepted, 10);
@@ -42,7 +42,7 @@ fn propose_20(node: &mut Node) {
 }
 
 #[test]
-fn messages_and_what_is_handed_out_are_bounded() {
+fn the_sizes_of_messages_and_readies_are_limited() {
     let mut node = lonely_leader(|config| config.message_bytes_max = 100);
     propose_20(&mut node);
     let ready = node.ready().unwrap();
@@ -64,7 +64,7 @@ fn messages_and_what_is_handed_out_are_bounded() {
 }
 
 #[test]
-fn settings_that_can_not_be_are_refused() {
+fn invalid_settings_are_refused() {
     let refused = |config: Config| Node::new(config, Log::empty()).err().map(|error| error.code) == Some(Code::Config);
     let good = || Config::new(1, 1);
     assert!(!refused(good()));

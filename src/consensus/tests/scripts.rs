@@ -1,4 +1,4 @@
-//! Golden scripts: conversations between nodes, in `tests/scripts`. `UPDATE_GOLDENFILES=1` writes them again.
+//! Golden scripts of message exchanges between nodes, in `tests/scripts`. `UPDATE_GOLDENFILES=1` regenerates them.
 
 mod common;
 
@@ -81,7 +81,7 @@ impl Runner for Script {
 }
 
 impl Script {
-    /// A cluster as it comes to be: the first instance bootstraps, the others join.
+    /// Creates a cluster: the first instance bootstraps, the others join.
     fn found(&mut self, voters: &[RaftId], learners: &[RaftId]) -> Answer {
         self.cluster.bootstrap(voters[0]);
         for raft_id in voters[1..].iter().chain(learners) {
@@ -94,7 +94,7 @@ impl Script {
         Ok(())
     }
 
-    /// Makes a node the leader of those it reaches, by timeout and by hand-over.
+    /// Makes a node the leader of those it can reach, by election timeout and by leadership transfer.
     fn lead(&mut self, raft_id: RaftId) -> Answer {
         for _ in 0..100 {
             let ids: Vec<RaftId> = self.cluster.instances.keys().copied().collect();

@@ -1,12 +1,12 @@
-//! The core that `require('picodata')` loaded: found among the loaded libraries and asked for a function.
+//! Finds the core library that `require('picodata')` loaded, and looks up functions in it.
 
 use super::{Door, package};
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::ptr::null_mut;
 
-/// How the core's path ends wherever it is installed.
+/// The end of the core's path in any installation.
 const CORE_SUFFIX: &[u8] = b"picodata/core.so";
-/// No function has a longer name.
+/// The maximum length of a function name.
 const NAME_BYTES_MAX: usize = 128;
 /// `model::Code::NotReady`.
 const NOT_READY: u32 = 20005;
@@ -21,20 +21,20 @@ type Resolve = unsafe extern "C" fn(*const u8, usize) -> *mut Door;
 pub fn resolve(symbol: &'static str) -> Option<*mut Door> {
     let mut name = [0u8; NAME_BYTES_MAX];
     let Some(len) = package::name().and_then(|package| join(&mut name, package, symbol.as_bytes())) else {
-        return refuse(c"%.*s: its library was loaded under a name that is none of its own", symbol.as_bytes());
+        return refuse(c"%.*s: its library was loaded under an unexpected file name", symbol.as_bytes());
     };
     let Some(resolve) = find_resolver() else {
         return refuse(c"%.*s: picodata is not loaded in this process (hint: call require('picodata').start)", &name);
     };
     // SAFETY: `len` bytes of the name are written.
-    let door = unsafe { resolve(name.as_ptr(), len) };
-    if door.is_null() {
+    let endpoint = unsafe { resolve(name.as_ptr(), len) };
+    if endpoint.is_null() {
         return refuse(c"%.*s is not available on this instance (hint: picodata.start has to finish first)", &name);
     }
-    Some(door)
+    Some(endpoint)
 }
 
-/// Sets Tarantool's last error. `format` consumes a length and a text, which ends there or at a zero byte.
+/// Sets Tarantool's last error. `format` consumes a length and a string, which ends there or at a zero byte.
 fn refuse<T>(format: &CStr, text: &[u8]) -> Option<T> {
     // SAFETY: Tarantool formats into a buffer of its own at once.
     unsafe {

@@ -1,4 +1,4 @@
-//! `require('picodata')` returns what `require('picodata.facade')` does.
+//! Makes `require('picodata')` return the result of `require('picodata.facade')`.
 
 use std::ffi::{c_char, c_int};
 
@@ -20,7 +20,7 @@ unsafe extern "C-unwind" {
 /// `l` is the state that Tarantool passed in. An error of the facade passes through as a Lua error; nothing here has a
 /// destructor.
 pub unsafe fn open(l: *mut LuaState) -> c_int {
-    // SAFETY: three slots of the stack, of which a C function always has twenty.
+    // SAFETY: this uses three stack slots, and a C function always has twenty.
     unsafe {
         lua_getfield(l, GLOBALS, c"require".as_ptr());
         lua_pushstring(l, c"picodata.facade".as_ptr());

@@ -1,9 +1,9 @@
-//! The trampolines: C functions that Tarantool calls for IPROTO requests and that hand over to the core.
+//! Trampolines: the C functions that Tarantool calls for IPROTO requests, which forward to the core.
 //!
-//! For a function made with `language = 'C'` Tarantool loads a private copy of the named library, with statics of its
-//! own. So this library holds nothing else. It is installed once for each package (`picodata.so`, `picodata/crud.so`,
-//! and so on); a trampoline learns its package from the name of the file it was loaded from, asks the core
-//! that `require('picodata')` loaded for the function `package.symbol`, remembers it and calls it.
+//! For a function created with `language = 'C'` Tarantool loads a private copy of the named library, with its own
+//! statics, so this library contains nothing else. It is installed once per package (`picodata.so`, `picodata/crud.so`,
+//! and so on). A trampoline derives its package from its file name, looks up `package.symbol` in the core that
+//! `require('picodata')` loaded, caches the result and calls it.
 //!
 //! Nothing here allocates or panics.
 
@@ -14,22 +14,22 @@ mod package;
 use std::ffi::{c_char, c_int};
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-/// The context of a call, which only Tarantool looks into.
+/// Tarantool's opaque call context.
 #[repr(C)]
 pub struct Context {
     _opaque: [u8; 0],
 }
 
-/// A function as the core hands it out: its first word is the entry to call, with the `Door` itself as first argument.
+/// A function of the core. Its first word is the entry point, which takes the `Endpoint` itself as first argument.
 #[repr(C)]
 pub struct Door {
     enter: unsafe extern "C" fn(*const Door, *mut Context, *const c_char, *const c_char) -> c_int,
 }
 
-/// What a C procedure returns when it has set Tarantool's last error.
+/// The return value of a C procedure that has set Tarantool's last error.
 const FAILED: c_int = -1;
 
-/// Calls the function of this package named `symbol`; `found` remembers it.
+/// Calls the function of this package named `symbol`; `found` caches it.
 ///
 /// # Safety
 /// The arguments are those that Tarantool passed to the trampoline.
@@ -41,18 +41,18 @@ unsafe fn enter(
     args: *const c_char,
     args_end: *const c_char,
 ) -> c_int {
-    let mut door = found.load(Ordering::Relaxed);
-    if door.is_null() {
+    let mut endpoint = found.load(Ordering::Relaxed);
+    if endpoint.is_null() {
         let Some(resolved) = core::resolve(symbol) else { return FAILED };
-        door = resolved;
-        found.store(door, Ordering::Relaxed);
+        endpoint = resolved;
+        found.store(endpoint, Ordering::Relaxed);
     }
-    // SAFETY: the core never frees a `Door`, and stays loaded until the process ends.
-    unsafe { ((*door).enter)(door, context, args, args_end) }
+    // SAFETY: the core never frees an `Endpoint`, and stays loaded until the process exits.
+    unsafe { ((*endpoint).enter)(endpoint, context, args, args_end) }
 }
 
-/// Exports one trampoline a name. Which package has which of them is decided by the functions that the module creates
-/// in `_func`; a symbol of another package is refused like any unknown name.
+/// Exports one trampoline per name. The functions that the module creates in `_func` determine which package has which;
+/// a symbol of another package is refused like any unknown name.
 macro_rules! doors {
     ($($symbol:ident)*) => { $(
         /// A trampoline.
@@ -83,7 +83,7 @@ doors! {
     update get delete select count len min max truncate cut_rows
 }
 
-// picodata.role.*, picodata.task.*, picodata.schedule.*, but for the names above
+// picodata.role.*, picodata.task.*, picodata.schedule.*, except the names above
 doors! {
     deploy configure rollback drop submit run wait retry claim extend finish fail set_queue pause resume set
 }
@@ -97,8 +97,8 @@ doors! {
     tasks task_end task_offer task_stop roles_applied role_call stopping
 }
 
-/// What `require('picodata')` runs: the facade, a Lua file under another name. It can not be found as `picodata`
-/// itself, because Tarantool would then take it for the library that the functions of package `picodata` are in.
+/// The entry point of `require('picodata')`, which loads the facade. The facade's Lua file cannot be named `picodata`
+/// itself, because Tarantool would then mistake it for the library of the package `picodata`.
 ///
 /// # Safety
 /// Called by Lua only.

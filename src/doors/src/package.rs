@@ -1,4 +1,4 @@
-//! The package that this copy of the library serves, read off the name of the file it was loaded from.
+//! Derives the package that this copy of the library serves from its file name.
 
 use std::ffi::{CStr, c_void};
 

@@ -1,7 +1,7 @@
-//! Generic code of the parser and the query engine, compiled once.
+//! Non-generic wrappers around generic code of the SQL parser and DataFusion, to save compile time.
 //!
-//! Both are generic over whoever walks a tree or names a table, so each closure that `sql` gives them compiled the whole
-//! walk once more: a third of that crate. Here it is compiled for trait objects, apart from code that changes often.
+//! Their tree traversals are generic over the visitor, so each closure in `sql` instantiated a whole traversal again: a
+//! third of that crate. Here they are compiled once, for trait objects, in a crate that rarely changes.
 
 mod planner;
 mod plans;

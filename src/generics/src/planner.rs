@@ -1,4 +1,4 @@
-//! The query engine's planner of statements.
+//! DataFusion's SQL planner, compiled once.
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::TableReference;
@@ -10,14 +10,14 @@ use datafusion::sql::planner::{ParserOptions, SqlToRel};
 use sqlparser::ast::Statement;
 use std::sync::Arc;
 
-/// The plan of a statement whose tables and functions `names` knows.
+/// Builds the logical plan of a statement, resolving tables and functions through `names`.
 ///
 /// Errors: the planner's, and those of `names`.
 pub fn logical_plan(names: &dyn ContextProvider, options: ParserOptions, statement: Statement) -> Result<LogicalPlan> {
     SqlToRel::new_with_options(&Names(names), options).sql_statement_to_plan(statement)
 }
 
-/// The planner wants a type that has a size.
+/// Wraps the trait object, because the planner requires a `Sized` type.
 struct Names<'a>(&'a dyn ContextProvider);
 
 impl ContextProvider for Names<'_> {

@@ -1,4 +1,4 @@
-//! Walks over the query engine's trees.
+//! Traversals of DataFusion's plans and expressions.
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -7,12 +7,12 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use std::sync::Arc;
 
-/// What a walk that reads does at each node.
+/// The callback of a read-only traversal.
 type Read<'a, 'n, T> = &'a mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
-/// What a walk that changes does at each node.
+/// The callback of a rewriting traversal.
 type Change<'a, T> = &'a mut dyn FnMut(T) -> Result<Transformed<T>>;
 
-/// `TreeNode`'s walks of the same names.
+/// Non-generic versions of the `TreeNode` methods with the same names.
 pub trait Tree: Sized {
     fn apply<'n>(&'n self, read: Read<'_, 'n, Self>) -> Result<TreeNodeRecursion>;
     fn exists(&self, is: &mut dyn FnMut(&Self) -> Result<bool>) -> Result<bool>;
@@ -49,7 +49,8 @@ macro_rules! tree {
 
 tree!(LogicalPlan, Expr, Arc<dyn ExecutionPlan>, Arc<dyn PhysicalExpr>);
 
-/// What `LogicalPlan` has besides, under names of their own: its inherent functions would go first.
+/// The additional traversals of `LogicalPlan`. They have different names, because its inherent methods would take
+/// precedence.
 pub trait Plan: Sized {
     /// `apply_with_subqueries`.
     fn apply_deep(&self, read: &mut dyn FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;

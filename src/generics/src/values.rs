@@ -1,12 +1,12 @@
-//! Values side by side.
+//! Builds Arrow arrays from scalar values.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::error::Result;
 use datafusion::scalar::ScalarValue;
 
-/// An array of values.
+/// Builds an array of the values.
 ///
-/// Errors: the engine's for none at all, or for values of several types.
+/// Errors: DataFusion's, if there are no values or they have different types.
 pub fn array(values: Vec<ScalarValue>) -> Result<ArrayRef> {
     ScalarValue::iter_to_array(values)
 }

@@ -1,8 +1,8 @@
-//! Walks over a statement's tree, to read or to change it.
+//! Traversals of a parsed statement, to read or to rewrite it.
 //!
-//! The parser's own walk is generic: every type of visitor compiles the grammar's whole walk once more, which was more
-//! than half of this crate's compile time. Here the walk is compiled once for reading and once for changing, and calls
-//! the visitor through a trait object.
+//! The parser's own traversal is generic: every visitor type instantiates it for the whole grammar, which took more
+//! than half of the compile time. Here it is compiled once for reading and once for rewriting, and calls the visitor
+//! through a trait object.
 
 use model::{Error, Result};
 use sqlparser::ast::{
@@ -11,9 +11,9 @@ use sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// What is done at each place of a walk. An error ends the walk.
+/// The callbacks of a rewriting traversal. An error ends the traversal.
 ///
-/// What `enter` leaves in a place is walked, not what was there before; `leave` sees a place with all below it walked.
+/// The traversal descends into a node as `enter` has left it; `leave` sees the node after all its children.
 pub trait Change {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         Ok(())
@@ -44,7 +44,7 @@ pub trait Change {
     }
 }
 
-/// What is done at each place of a walk that changes nothing.
+/// The callbacks of a read-only traversal.
 pub trait Read {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         Ok(())
@@ -67,7 +67,7 @@ pub trait Read {
     }
 }
 
-/// What can be walked.
+/// A syntax tree that can be traversed.
 pub trait Tree {
     /// Errors: those of `reader`.
     fn read(&self, reader: &mut dyn Read) -> Result<()>;
@@ -117,14 +117,14 @@ impl<T: Tree> Tree for Box<T> {
     }
 }
 
-/// Walks a tree that may change.
+/// Traverses a tree with a visitor that may rewrite it.
 ///
 /// Errors: those of `changer`.
 pub fn change(tree: &mut impl Tree, changer: &mut dyn Change) -> Result<()> {
     tree.change(changer)
 }
 
-/// Walks a tree.
+/// Traverses a tree with a read-only visitor.
 ///
 /// Errors: those of `reader`.
 pub fn read(tree: &impl Tree, reader: &mut dyn Read) -> Result<()> {

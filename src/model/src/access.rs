@@ -1,16 +1,16 @@
-//! Users, roles and rights: changes as SQL asks for them and the catalog carries them out.
+//! Users, roles and privileges, and the changes to them that SQL requests and the catalog applies.
 //!
-//! Users and roles are one kind of thing, called a role here; a user is a role that can log in.
+//! As in PostgreSQL, a user is a role that can log in.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A role's number. Never reused; a user has the same one in Tarantool.
+/// A role's id. Never reused; a user has the same id in Tarantool.
 pub type RoleId = u32;
 
-/// The user `admin`, who may do everything; as a role, so may its members.
+/// The superuser `admin`. Members of this role are superusers too.
 pub const ADMIN: RoleId = 1;
-/// Everybody who can log in.
+/// The role `public`, which includes every user.
 pub const PUBLIC: RoleId = 2;
 /// `pg_read_all_data`
 pub const READ_ALL: RoleId = 3;
@@ -20,13 +20,13 @@ pub const WRITE_ALL: RoleId = 4;
 pub const MONITOR: RoleId = 5;
 /// `pico_operator`
 pub const OPERATOR: RoleId = 6;
-/// The first role that is not ready-made: smaller numbers are Tarantool's too.
+/// The id of the first role that is not predefined: smaller ids are shared with Tarantool.
 pub const ROLE_ID_FIRST: RoleId = 100_000;
-/// Roles have numbers this far apart. Tarantool gives the next free number to a user that somebody makes by hand, which is
-/// never one of ours then.
+/// The gap between role ids. Tarantool gives the next free id to a user created directly in box, so that user never
+/// takes one of ours.
 pub const ROLE_ID_STEP: RoleId = 1_000;
 
-/// The ready-made roles.
+/// The predefined roles.
 pub const READY_MADE: [(RoleId, &str); 6] = [
     (ADMIN, "admin"),
     (PUBLIC, "public"),
@@ -36,7 +36,7 @@ pub const READY_MADE: [(RoleId, &str); 6] = [
     (OPERATOR, "pico_operator"),
 ];
 
-/// A set of rights.
+/// A set of privileges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Rights(u16);
@@ -49,7 +49,7 @@ impl Rights {
     pub const DELETE: Rights = Rights(1 << 3);
     pub const TRUNCATE: Rights = Rights(1 << 4);
     pub const USAGE: Rights = Rights(1 << 5);
-    /// To make things in a schema.
+    /// To create objects in a schema.
     pub const CREATE: Rights = Rights(1 << 6);
     /// To log in to the database.
     pub const CONNECT: Rights = Rights(1 << 7);
@@ -69,7 +69,7 @@ impl Rights {
         (Rights::EXECUTE, "EXECUTE"),
     ];
 
-    /// The right of this name, in any case.
+    /// Parses a privilege name, ignoring case.
     pub fn named(name: &str) -> Option<Rights> {
         Self::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(right, _)| right)
     }
@@ -94,7 +94,7 @@ impl Rights {
         self.0 == 0
     }
 
-    /// The rights one by one.
+    /// Iterates over the individual privileges.
     pub fn each(self) -> impl Iterator<Item = Rights> {
         Self::NAMES.into_iter().map(|(right, _)| right).filter(move |right| self.has(*right))
     }
@@ -110,23 +110,23 @@ impl fmt::Display for Rights {
     }
 }
 
-/// What proves that somebody knows a password.
+/// The password hashes of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verifier {
-    /// Tarantool's: `base64(sha1(sha1(password)))`. Without it nobody logs in over IPROTO.
+    /// Tarantool's: `base64(sha1(sha1(password)))`. Required to log in over IPROTO.
     pub chap_sha1: Option<String>,
     /// PostgreSQL's: `SCRAM-SHA-256$<rounds>:<salt>$<stored key>:<server key>`.
     pub scram_sha_256: Option<String>,
 }
 
 impl Verifier {
-    /// Whether no password fits: what PASSWORD NULL leaves.
+    /// Whether no password is accepted, as after PASSWORD NULL.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What rights are granted on, as a statement names it.
+/// The object of a GRANT or REVOKE, as the statement names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
     /// A table or a view.
@@ -134,17 +134,17 @@ pub enum Target {
     Sequence(String),
     /// A procedure or a function.
     Routine(String),
-    /// All tables and views that are there.
+    /// All existing tables and views.
     AllTables,
-    /// All sequences that are there.
+    /// All existing sequences.
     AllSequences,
-    /// All procedures and functions that are there; from format 7 on also those of deployed roles.
+    /// All existing procedures and functions; from format 7 on also those of deployed roles.
     AllRoutines,
-    /// All functions in SQL that are there.
+    /// All existing SQL functions.
     AllFunctions,
-    /// All procedures that are there.
+    /// All existing procedures.
     AllProcedures,
-    /// All functions and tasks of a deployed role, those of its later versions too.
+    /// All functions and tasks of a deployed role, including those of its later versions.
     AllOfRole(String),
     /// The schema `public`, the only one.
     Schema,
@@ -153,7 +153,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// The rights that there are on it.
+    /// Returns the privileges that apply to this kind of object.
     pub fn rights(&self) -> Rights {
         match self {
             Target::Table(_) | Target::AllTables => {
@@ -189,7 +189,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// Which of a user's statements the audit has.
+/// The kinds of a user's statements that are written to the audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audited {
     pub reads: bool,
@@ -201,7 +201,7 @@ impl Audited {
         *self == Audited::default()
     }
 
-    /// Reads `read`, `write`, both with a comma between them, or nothing.
+    /// Parses `read`, `write`, `read,write` or an empty string.
     pub fn named(text: &str) -> Option<Audited> {
         let mut audited = Audited::default();
         for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
@@ -222,7 +222,7 @@ impl fmt::Display for Audited {
     }
 }
 
-/// A change of users, roles and rights. Names are looked up where the change stands in the log.
+/// A change to users, roles or privileges. Names are resolved when its log entry is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
     CreateRole {
@@ -234,7 +234,7 @@ pub enum AccessChange {
     AlterRole {
         name: String,
         can_log_in: Option<bool>,
-        /// None keeps the password, and an empty verifier takes it away.
+        /// None keeps the password, and an empty verifier removes it.
         verifier: Option<Verifier>,
     },
     SetAudit {
@@ -260,7 +260,7 @@ pub enum AccessChange {
         rights: Rights,
         on: Vec<Target>,
         from: Vec<String>,
-        /// GRANT OPTION FOR: the rights stay.
+        /// GRANT OPTION FOR: the privileges themselves stay.
         option_only: bool,
         cascade: bool,
     },
@@ -285,7 +285,7 @@ pub enum AccessChange {
         from: Vec<String>,
         to: String,
     },
-    /// Takes away what was granted to these roles on anything: the second half of DROP OWNED, whose first drops what they
+    /// Revokes all privileges of these roles. This is the second half of DROP OWNED; the first drops the objects they
     /// own.
     RevokeAll {
         from: Vec<String>,
@@ -293,7 +293,7 @@ pub enum AccessChange {
 }
 
 impl AccessChange {
-    /// All names of roles in the change, but for new ones.
+    /// Returns all role names in the change, except new ones.
     pub fn names_mut(&mut self) -> Vec<&mut String> {
         match self {
             AccessChange::CreateRole { .. } => Vec::new(),
@@ -310,7 +310,7 @@ impl AccessChange {
         }
     }
 
-    /// Whether the change may be one of who can log in, or how.
+    /// Whether the change may affect who can log in, or how.
     pub fn is_about_logins(&self) -> bool {
         matches!(
             self,
@@ -321,13 +321,13 @@ impl AccessChange {
         )
     }
 
-    /// Whether the change names a target that came with format 7.
+    /// Whether the change names a target that was introduced in format 7.
     pub fn needs_format_7(&self) -> bool {
         let (AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. }) = self else { return false };
         on.iter().any(|on| matches!(on, Target::AllFunctions | Target::AllProcedures | Target::AllOfRole(_)))
     }
 
-    /// The change in words, without anything secret.
+    /// Describes the change, omitting secrets.
     pub fn describe(&self) -> String {
         let option = |is_with: bool, what: &str| if is_with { what.to_owned() } else { String::new() };
         match self {
@@ -378,7 +378,7 @@ fn targets(on: &[Target]) -> String {
     on.iter().map(Target::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Rights that a statement needs on something.
+/// Privileges that a statement requires on one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Need {
     pub on: Target,

@@ -1,8 +1,8 @@
-//! What a column is searched for.
+//! Converts a search value to a column's type without changing the result of comparisons.
 //!
-//! A value that is written is rounded to its column; one that is searched for must not be: no row of an integer column is
-//! equal to 4.6, and those above it begin with 5. So the value becomes one that the column can hold and the side of it
-//! on which it lies: 4.6 is 4, and greater. From that every comparison with the column follows.
+//! A written value is rounded to its column, but a search value must not be: no row of an integer column equals 4.6,
+//! and the rows above it begin at 5. So a search value is represented as an adjacent value that the column can hold,
+//! plus a side: 4.6 is "greater than 4". Every comparison with the column can be derived from that.
 
 use crate::decimal::Decimal;
 use crate::error::Result;
@@ -13,16 +13,16 @@ use std::cmp::Ordering;
 /// A value that a column is compared with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Comparand {
-    /// A value that the column can hold; none lies between it and the one searched for.
+    /// A value that the column can hold, with no other such value between it and the search value.
     pub value: Value,
-    /// How the value searched for stands to it; `Equal` when it is the same.
+    /// The order of the search value relative to `value`.
     pub side: Ordering,
 }
 
 impl Comparand {
-    /// Brings a value to a column of type `ty`. NaN is greater than all numbers.
+    /// Converts a search value for a column of type `ty`. NaN is greater than all numbers.
     ///
-    /// Errors: `WrongType` when values of this kind are not compared with the column.
+    /// Errors: `WrongType` if values of this kind cannot be compared with the column.
     pub fn new(searched: Value, ty: ColumnType) -> Result<Comparand> {
         use ColumnType as T;
         let is_number = matches!(searched, Value::Integer(_) | Value::Decimal(_) | Value::Double(_));
@@ -34,12 +34,12 @@ impl Comparand {
                 (value, rounded.then(side))
             }
             (T::Decimal { .. }, value) if !value.is_null() => near_decimal(value.to_decimal(ty)?, ty),
-            // There is one zero: without its sign.
+            // Adding 0.0 turns -0.0 into 0.0.
             (T::Double, number) if is_number => (Value::Double(number.to_double(ty)? + 0.0), Ordering::Equal),
             (T::Real, number) if is_number => near_real(number.to_double(ty)? + 0.0),
             (T::Varchar { length } | T::Char { length }, Value::Text(text)) => near_text(text, length, ty)?,
-            (T::Date, moment @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
-                (moment.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
+            (T::Date, timestamp @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
+                (timestamp.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
             }
             (_, value) => (value.coerce(ty)?, Ordering::Equal),
         };
@@ -48,13 +48,13 @@ impl Comparand {
 }
 
 fn near_integer(number: &Value, ty: ColumnType) -> (Value, Ordering) {
-    // The whole part in 64 bits, and where the number lies to it.
+    // The integer part, clamped to 64 bits, and the number's order relative to it.
     let (whole, side) = match number {
         Value::Double(number) => {
             let whole = *number as i64; // Saturates; NaN becomes 0.
             let side = match number.partial_cmp(&(whole as f64)) {
                 None => return (Value::Integer(*ty.integers().end()), Ordering::Greater),
-                // The largest integer is no double: what is equal to its nearest one lies above it.
+                // `i64::MAX` is not representable as a double: the nearest double is above it.
                 Some(Ordering::Equal) if whole == i64::MAX => Ordering::Greater,
                 Some(side) => side,
             };
@@ -67,28 +67,28 @@ fn near_integer(number: &Value, ty: ColumnType) -> (Value, Ordering) {
         Value::Integer(number) => (*number, Ordering::Equal),
         _ => (0, Ordering::Equal),
     };
-    let held = whole.clamp(*ty.integers().start(), *ty.integers().end());
-    (Value::Integer(held), whole.cmp(&held).then(side))
+    let stored = whole.clamp(*ty.integers().start(), *ty.integers().end());
+    (Value::Integer(stored), whole.cmp(&stored).then(side))
 }
 
 fn near_decimal(number: Decimal, ty: ColumnType) -> (Value, Ordering) {
     let ColumnType::Decimal { precision, scale } = ty else { return (Value::Decimal(number), Ordering::Equal) };
     let most = 10i128.pow(u32::from(precision)) - 1;
-    let held = Decimal { unscaled: number.truncated(scale).unscaled.clamp(-most, most), scale };
-    (Value::Decimal(held), number.cmp(&held))
+    let stored = Decimal { unscaled: number.truncated(scale).unscaled.clamp(-most, most), scale };
+    (Value::Decimal(stored), number.cmp(&stored))
 }
 
 fn near_real(number: f64) -> (Value, Ordering) {
-    let mut held = number as f32;
-    if held.is_infinite() && number.is_finite() {
-        held = f32::MAX.copysign(held);
+    let mut stored = number as f32;
+    if stored.is_infinite() && number.is_finite() {
+        stored = f32::MAX.copysign(stored);
     }
-    let held = f64::from(held);
-    // Only NaN is equal to nothing, and it is kept as it is.
-    (Value::Double(held), number.partial_cmp(&held).unwrap_or(Ordering::Equal))
+    let stored = f64::from(stored);
+    // Only NaN is unordered, and it is stored unchanged.
+    (Value::Double(stored), number.partial_cmp(&stored).unwrap_or(Ordering::Equal))
 }
 
-/// Spaces at the end count in VARCHAR, and not in CHAR, where all values have them.
+/// Trailing spaces are significant in VARCHAR, but not in CHAR, whose values are all padded.
 fn near_text(mut text: String, length: u32, ty: ColumnType) -> Result<(Value, Ordering)> {
     let is_padded = matches!(ty, ColumnType::Char { .. });
     if is_padded {
@@ -111,7 +111,7 @@ mod tests {
 
     fn near(searched: Value, ty: ColumnType) -> (String, Ordering) {
         let found = Comparand::new(searched, ty).unwrap();
-        assert_eq!(found.value.clone().coerce(ty), Ok(found.value.clone()), "the column can not hold it");
+        assert_eq!(found.value.clone().coerce(ty), Ok(found.value.clone()), "the column cannot hold it");
         (found.value.to_string(), found.side)
     }
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_have_fractions_and_large_numbers_beside_them() {
+    fn fractions_and_large_numbers_map_to_adjacent_integers() {
         let int = |searched| near(searched, ColumnType::Integer);
         assert_eq!(int(Value::Double(4.6)), is("4", Greater));
         assert_eq!(int(Value::Double(-4.6)), is("-4", Less));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn decimals_keep_their_places() {
+    fn decimals_are_truncated_to_the_columns_scale() {
         let money = |searched| near(searched, ColumnType::Decimal { precision: 4, scale: 2 });
         assert_eq!(money(decimal("2.005")), is("2.00", Greater));
         assert_eq!(money(decimal("-2.005")), is("-2.00", Less));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_too_long_lie_behind_their_beginning() {
+    fn overlong_strings_sort_after_their_prefix() {
         let text = |text: &str, ty| near(Value::Text(text.into()), ty);
         let (varchar, char) = (ColumnType::Varchar { length: 2 }, ColumnType::Char { length: 3 });
         assert_eq!(text("éa", varchar), is("'éa'", Equal));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_comparable_is_refused() {
+    fn incomparable_values_are_refused() {
         let refuse = |searched: Value, ty| Comparand::new(searched, ty).unwrap_err().code;
         assert_eq!(refuse(Value::Text("x".into()), ColumnType::Integer), Code::WrongType);
         assert_eq!(refuse(Value::Text("soon".into()), ColumnType::Date), Code::WrongType);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     proptest! {
-        /// The sides of two numbers to one column's values put them in their order.
+        /// The comparands of two numbers never have the opposite order of the numbers.
         #[test]
         fn the_order_is_kept(a in -4_000i64..4_000, b in -4_000i64..4_000, shrink in 0u8..3) {
             let number = |unscaled: i64| Value::Decimal(Decimal::new(unscaled.into(), shrink));
@@ -211,9 +211,9 @@ mod tests {
             }
         }
 
-        /// What a column holds is found by itself.
+        /// A value that the column can hold converts to itself.
         #[test]
-        fn what_is_held_is_exact(i in any::<i64>(), d in any::<f64>(), text in ".{0,4}") {
+        fn storable_values_convert_exactly(i in any::<i64>(), d in any::<f64>(), text in ".{0,4}") {
             for (value, ty) in [
                 (Value::Integer(i), ColumnType::BigInt),
                 (Value::Integer(i >> 33), ColumnType::Integer),

@@ -1,7 +1,7 @@
-//! Columns that change their type: how a value is converted, and what a table keeps of it.
+//! Changing a column's type: how values are converted, and what the table definition records about it.
 //!
-//! Values are never converted in place. The column gets a successor behind all others, which storages derive for every
-//! row, and which then takes its name and its place among the columns that users see.
+//! Values are never converted in place. A successor column is appended, and storages derive its value for every row. It
+//! then takes over the old column's name and its place in the user-visible column order.
 
 use crate::error::Result;
 use crate::program::{Program, Surroundings};
@@ -12,14 +12,15 @@ use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What rewriting its rows adds to a table's definition.
+/// The part of a table's definition that results from column type changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rewrites {
-    /// Positions of the first columns in the order that users see; the others follow as they are stored.
+    /// Stored positions of the first columns, in user-visible order; the others follow in stored order.
     pub order: Vec<usize>,
-    /// While a change is pending: the last columns by position, each derived from those before it in every write.
+    /// While a change is pending: the trailing columns, by position, that every write derives from the earlier columns.
     pub derived: BTreeMap<usize, Program>,
-    /// Requests made for an earlier version of the definition would use columns that are not kept up any more.
+    /// Requests built for an older version of the definition are refused: they use columns that are no longer
+    /// maintained.
     pub version_min: u64,
 }
 
@@ -28,23 +29,23 @@ impl Rewrites {
         *self == Self::default()
     }
 
-    /// The position of the column that comes at this place for users, hidden ones counted.
+    /// Maps an index in the user-visible order, counting hidden columns, to a stored position.
     pub fn position(&self, place: usize) -> usize {
         self.order.get(place).copied().unwrap_or(place)
     }
 
-    /// The position of the column that the one at `successor` was converted from: they have changed places.
+    /// Returns the position of the column that the one at `successor` was converted from; the two have swapped places.
     pub fn predecessor(&self, successor: usize) -> usize {
         self.position(successor)
     }
 
-    /// Lets the last column, at `successor`, change places with the one at `position`.
+    /// Swaps the last column, at `successor`, with the one at `position` in the user-visible order.
     pub(crate) fn succeed(&mut self, position: usize, successor: usize) {
         let before = (0..successor).map(|place| self.position(place));
         self.order = before.map(|at| if at == position { successor } else { at }).chain([position]).collect();
     }
 
-    /// The row with its derived columns, whatever it has in their positions.
+    /// Returns the row with its derived columns computed, ignoring any values it has in their positions.
     ///
     /// Errors: those of the expressions.
     pub fn derive<'a>(&self, row: &'a dyn Surroundings) -> Result<DerivedRow<'a>> {
@@ -72,9 +73,9 @@ impl Surroundings for DerivedRow<'_> {
     }
 }
 
-/// A value as one of type `to`. `from` is its declared type, where it has one.
+/// Converts a value to type `to`. `from` is its declared type, if it has one.
 ///
-/// Errors: `WrongType`, `ValueOutOfRange`. A text that is too long is not cut.
+/// Errors: `WrongType`, `ValueOutOfRange`. A string that is too long is not truncated.
 pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result<Value> {
     use ColumnType as T;
     let value = match value {
@@ -90,7 +91,7 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
     text::assigned(value, to)
 }
 
-/// The shortest text that reads back as the number, with an exponent where PostgreSQL has one.
+/// Returns the shortest string that parses back to the number, with an exponent where PostgreSQL uses one.
 fn float_text(number: f64, is_real: bool) -> String {
     let (plain, scientific, digits) = match is_real {
         true => ((number as f32).to_string(), format!("{:e}", number as f32), f32::DIGITS),

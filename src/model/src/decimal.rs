@@ -11,7 +11,7 @@ use std::str::FromStr;
 
 /// MessagePack's extension type for decimals in Tarantool.
 pub const EXT_TYPE: i8 = 1;
-/// The digits that a decimal can have.
+/// The maximum number of digits in a decimal.
 pub const DIGITS_MAX: usize = 38;
 
 /// A decimal: `unscaled` / 10^`scale`. Equality and order are by value: 1.0 equals 1.00.
@@ -57,8 +57,8 @@ impl Decimal {
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 
-    /// The nearest decimal towards zero, and how the number stands to it. The shortest text that reads back as this double
-    /// is what its writer meant; NaN is greater than all decimals.
+    /// Returns the nearest decimal towards zero, and the number's order relative to it. The double is interpreted as
+    /// its shortest round-trip string; NaN is greater than all decimals.
     pub fn near_double(number: f64) -> (Self, Ordering) {
         let text = number.to_string();
         if let Ok(exact) = text.parse() {
@@ -66,7 +66,7 @@ impl Decimal {
         }
         let beyond = if number < 0.0 { Ordering::Less } else { Ordering::Greater };
         let places = text.find('.').map(|point| (point + 1 + DIGITS_MAX).min(text.len()));
-        // A fraction of too many places. Anything else has too many digits before the point.
+        // A fraction with too many places; any other number has too many digits before the point.
         if let Some(Ok(cut)) = places.filter(|_| number.abs() < 1.0).map(|end| text[..end].parse()) {
             return (cut, beyond);
         }
@@ -74,7 +74,7 @@ impl Decimal {
         (Self { unscaled: if beyond.is_lt() { -most } else { most }, scale: 0 }, beyond)
     }
 
-    /// The value at another scale, cut off behind it; the greatest number of that sign that there is when it has too many digits.
+    /// Truncates the value to another scale. Saturates at the largest magnitude if it has too many digits.
     pub fn truncated(self, scale: u8) -> Self {
         let power = |places: u8| 10i128.checked_pow(u32::from(places)).unwrap_or(i128::MAX);
         let unscaled = match scale.checked_sub(self.scale) {
@@ -98,7 +98,7 @@ impl Decimal {
         Some(Self { unscaled: quotient + if up { self.unscaled.signum() } else { 0 }, scale })
     }
 
-    /// Whether the value fits DECIMAL(precision, scale) after rounding to its scale; the rounded value if so.
+    /// Rounds the value to DECIMAL(precision, scale); None if it does not fit.
     pub fn fit(self, precision: u8, scale: u8) -> Option<Self> {
         let d = self.rescaled(scale)?;
         (digits(d.unscaled) <= usize::from(precision)).then_some(d)
@@ -127,7 +127,7 @@ impl Decimal {
         let sign = if negative { 0x0d } else { 0x0c };
         let mut nibbles = digits.iter().copied().chain([sign]);
         if digits.len().is_multiple_of(2) {
-            out.push(nibbles.next().unwrap_or(0)); // The count with the sign is odd: a zero nibble leads.
+            out.push(nibbles.next().unwrap_or(0)); // Digits plus sign are an odd count: pad with a zero nibble.
         }
         while let (Some(high), Some(low)) = (nibbles.next(), nibbles.next()) {
             out.push(high << 4 | low);
@@ -136,7 +136,7 @@ impl Decimal {
 
     /// Reads the extension's payload.
     pub fn read_payload(payload: &[u8]) -> Result<Self> {
-        let bad = || Error::new(Code::Corrupted, "a decimal's bytes are not a decimal");
+        let bad = || Error::new(Code::Corrupted, "the bytes of a decimal are malformed");
         let mut rest = payload;
         let scale = rmp::decode::read_int::<i32, _>(&mut rest).map_err(|_| bad())?;
         let mut unscaled: i128 = 0;
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn doubles_have_decimals_beside_them() {
+    fn doubles_map_to_adjacent_decimals() {
         let near = |number: f64| {
             let (decimal, side) = Decimal::near_double(number);
             (decimal.to_string(), side)
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_decimal_is_refused() {
+    fn invalid_decimals_are_refused() {
         use serde::de::value::{Error, SeqDeserializer};
         let stored = |scale: u8| Decimal::deserialize(SeqDeserializer::<_, Error>::new([1, scale].into_iter()));
         assert!(stored(38).is_ok() && stored(39).is_err());

@@ -1,4 +1,4 @@
-//! Errors as users meet them: a stable code, a sentence, and a hint where one helps.
+//! User-facing errors: a stable code, a message, and an optional hint.
 //!
 //! The numbers are part of the API and never change their meaning. They start at 20000, above Tarantool's codes, and
 //! fit the 15 bits that IPROTO leaves them.
@@ -9,10 +9,10 @@ use std::fmt;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Defines the codes together with what is known about each: number, name, and whether trying again can help.
+/// Defines the codes, each with its number, its name, and whether a retry can help.
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal, $retry:expr;)*) => {
-        /// What kind of error it is. `number` and `name` are stable.
+        /// The kind of an error. Numbers and names are stable.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Code { $($(#[$doc])* $name = $number,)* }
 
@@ -25,7 +25,7 @@ macro_rules! codes {
                 match self { $(Code::$name => $text,)* }
             }
 
-            /// Whether the same request may succeed when it is sent again, with nothing done by this attempt.
+            /// Whether this attempt changed nothing and the same request may succeed when it is retried.
             pub fn is_retryable(self) -> bool {
                 match self { $(Code::$name => $retry,)* }
             }
@@ -39,7 +39,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// A defect of ours: an assertion failed or a panic was contained.
+    /// A bug in picodata: an assertion failed or a panic was caught.
     Internal = 20000, "INTERNAL", false;
     /// A setting of `picodata.start` or of the cluster is missing, unknown or has an invalid value.
     Config = 20001, "CONFIG", false;
@@ -47,19 +47,19 @@ codes! {
     Argument = 20002, "ARGUMENT", false;
     /// The user may not do this.
     AccessDenied = 20003, "ACCESS_DENIED", false;
-    /// What was asked for is known but not built, or cannot be done on this Tarantool.
+    /// The feature is not implemented, or is not available on this Tarantool version.
     Unsupported = 20004, "UNSUPPORTED", false;
     /// The function was called before `picodata.start` had finished, or during shutdown.
     NotReady = 20005, "NOT_READY", true;
 
-    /// The text is not SQL; the message says where.
+    /// The statement is not valid SQL; the message gives the position.
     Syntax = 20100, "SYNTAX", false;
     NoSuchTable = 20101, "NO_SUCH_TABLE", false;
     NoSuchColumn = 20102, "NO_SUCH_COLUMN", false;
     NoSuchIndex = 20103, "NO_SUCH_INDEX", false;
     NoSuchFunction = 20104, "NO_SUCH_FUNCTION", false;
     AlreadyExists = 20105, "ALREADY_EXISTS", false;
-    /// The statement names, types or nests things in a way that has no meaning.
+    /// The statement parses but is semantically invalid.
     InvalidStatement = 20106, "INVALID_STATEMENT", false;
     /// A value does not fit the type it is meant for.
     WrongType = 20107, "WRONG_TYPE", false;
@@ -69,40 +69,40 @@ codes! {
     ValueOutOfRange = 20110, "VALUE_OUT_OF_RANGE", false;
     DivisionByZero = 20111, "DIVISION_BY_ZERO", false;
     CheckViolation = 20112, "CHECK_VIOLATION", false;
-    /// Something else depends on what is to be dropped or changed.
+    /// Another object depends on the one to be dropped or changed.
     InUse = 20113, "IN_USE", false;
     /// There is no user or role of this name.
     NoSuchRole = 20114, "NO_SUCH_ROLE", false;
     /// There is no task, queue or schedule of this id or name.
     NoSuchTask = 20115, "NO_SUCH_TASK", false;
-    /// The idempotency key is that of a task with another handler or other arguments.
+    /// The idempotency key belongs to a task with another handler or other arguments.
     IdempotencyMismatch = 20116, "IDEMPOTENCY_MISMATCH", false;
-    /// The task was given to another worker since, or cancelled.
+    /// The task has since been assigned to another worker, or cancelled.
     StaleToken = 20117, "STALE_TOKEN", false;
 
-    /// A setting's limit on rows, memory, time or depth was passed.
+    /// A limit on rows, memory, time or depth was exceeded.
     LimitExceeded = 20200, "LIMIT_EXCEEDED", false;
-    /// Time ran out. Nothing was changed by the request.
+    /// The request timed out and changed nothing.
     Timeout = 20201, "TIMEOUT", true;
     /// It is not known whether the write happened: read before trying again.
     Unknown = 20202, "UNKNOWN", false;
     Cancelled = 20203, "CANCELLED", false;
-    /// A replicaset has no room for another task.
+    /// A replicaset has no capacity for another task.
     QueueFull = 20204, "QUEUE_FULL", true;
 
     /// The compare-and-swap of a change lost against another change.
     Conflict = 20300, "CONFLICT", true;
-    /// Raft has no leader or no majority just now.
+    /// Raft currently has no leader or no majority.
     NoLeader = 20301, "NO_LEADER", true;
-    /// The replicaset has no master just now.
+    /// The replicaset currently has no master.
     NoMaster = 20302, "NO_MASTER", true;
-    /// The instance asked does not own the bucket; the map has a newer epoch.
+    /// The contacted instance does not own the bucket; the map has a newer epoch.
     WrongBucket = 20303, "WRONG_BUCKET", true;
-    /// The bucket is changing hands; it takes writes again soon.
+    /// The bucket is being moved; it accepts writes again soon.
     BucketLocked = 20304, "BUCKET_LOCKED", true;
     /// An instance that is needed cannot be reached.
     Unreachable = 20305, "UNREACHABLE", true;
-    /// The schema changed under the statement.
+    /// The schema changed while the statement was running.
     SchemaChanged = 20306, "SCHEMA_CHANGED", true;
     /// The process belongs to another cluster.
     ForeignCluster = 20307, "FOREIGN_CLUSTER", false;
@@ -110,14 +110,14 @@ codes! {
     NameTaken = 20308, "NAME_TAKEN", false;
     NoSuchInstance = 20309, "NO_SUCH_INSTANCE", false;
     NoSuchReplicaset = 20310, "NO_SUCH_REPLICASET", false;
-    /// A schema change could not be finished in its time and was undone everywhere.
+    /// A schema change did not finish in time and was rolled back everywhere.
     SchemaAborted = 20311, "SCHEMA_ABORTED", true;
-    /// Fewer members of the replicaset are in sync than `min_in_sync` wants.
+    /// Fewer members of the replicaset are in sync than `min_in_sync` requires.
     TooFewInSync = 20312, "TOO_FEW_IN_SYNC", true;
 
-    /// Tarantool's storage refused: memory, disk or WAL. The message carries Tarantool's words.
+    /// Tarantool's storage failed: memory, disk or WAL. The message includes Tarantool's.
     Storage = 20400, "STORAGE", true;
-    /// Data on disk is not what it should be.
+    /// Data on disk is invalid.
     Corrupted = 20401, "CORRUPTED", false;
     /// A procedure that the user wrote raised an error.
     Procedure = 20402, "PROCEDURE", false;
@@ -125,24 +125,24 @@ codes! {
     RoleFailed = 20403, "ROLE_FAILED", false;
 }
 
-/// What joins a hint to its message where only one text fits.
+/// Delimiters of a hint that is appended to its message in a single string.
 const HINT_OPEN: &str = " (hint: ";
 const HINT_CLOSE: &str = ")";
-/// The bytes that a long message keeps beside a long hint.
+/// The minimum length to which a message is truncated to make space for a long hint.
 const MESSAGE_BYTES_MIN: usize = 255;
-/// Stands for what was cut off.
+/// Marks truncated text.
 const CUT: &str = "...";
 
 /// The numbers that applications may raise as their own: those between Tarantool's codes and ours.
 pub const OWN_NUMBERS: std::ops::Range<u32> = 400..20_000;
 
-/// An error on its way to a user.
+/// An error to be reported to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Error {
     pub code: Code,
     pub message: String,
     pub hint: Option<String>,
-    /// The number that a user's program has raised, which callers get in place of that of `Code::Procedure`.
+    /// The error number raised by user code, which callers receive instead of that of `Code::Procedure`.
     #[serde(skip)]
     pub own_number: Option<u16>,
 }
@@ -152,7 +152,7 @@ impl Error {
         Self { code, message: message.into(), hint: None, own_number: None }
     }
 
-    /// The error of a user's program with a number of its own; None if the number is not one of `OWN_NUMBERS`.
+    /// Creates an error raised by user code with its own number; None if that is not in `APPLICATION_NUMBERS`.
     pub fn of_application(number: u32, message: &str) -> Option<Self> {
         let own_number = Some(u16::try_from(number).ok().filter(|_| OWN_NUMBERS.contains(&number))?);
         Some(Self { own_number, ..Self::new(Code::Procedure, message) })
@@ -167,7 +167,7 @@ impl Error {
         Self::new(Code::Internal, message)
     }
 
-    /// The same with what it is about in front of the message.
+    /// Prefixes the message with its subject.
     pub fn about(self, subject: impl fmt::Display) -> Self {
         Self { message: format!("{subject}: {}", self.message), ..self }
     }
@@ -176,17 +176,17 @@ impl Error {
         self.own_number.filter(|_| self.code == Code::Procedure).map_or(self.code as u32, u32::from)
     }
 
-    /// The message and the hint as one text of at most `bytes_max` bytes, which are some hundred: the message is cut before the
-    /// hint is.
+    /// Joins the message and the hint into at most `bytes_max` bytes, which must be a few hundred. The message is
+    /// truncated before the hint is.
     pub fn to_text(&self, bytes_max: usize) -> String {
         let Some(hint) = &self.hint else { return cut(&self.message, bytes_max).into_owned() };
-        let room = bytes_max - HINT_OPEN.len() - HINT_CLOSE.len();
-        let message = cut(&self.message, room.saturating_sub(hint.len()).max(MESSAGE_BYTES_MIN.min(room)));
-        let hint = cut(hint, room - message.len());
+        let available = bytes_max - HINT_OPEN.len() - HINT_CLOSE.len();
+        let message = cut(&self.message, available.saturating_sub(hint.len()).max(MESSAGE_BYTES_MIN.min(available)));
+        let hint = cut(hint, available - message.len());
         format!("{message}{HINT_OPEN}{hint}{HINT_CLOSE}")
     }
 
-    /// The error that a text by `to_text` stands for.
+    /// Parses the output of `to_text`.
     pub fn from_text(code: Code, text: &str) -> Self {
         match text.strip_suffix(HINT_CLOSE).and_then(|text| text.rsplit_once(HINT_OPEN)) {
             Some((message, hint)) => Self::new(code, message).with_hint(hint),
@@ -195,7 +195,7 @@ impl Error {
     }
 }
 
-/// The beginning of a text that is too long, up to the end of a character.
+/// Truncates a string that is too long, at a character boundary.
 fn cut(text: &str, bytes_max: usize) -> Cow<'_, str> {
     match text.len() > bytes_max {
         true => {
@@ -218,7 +218,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// The error for a name that does not exist, with the nearest one that does.
+/// Returns the error for an unknown name, with the closest existing name as a hint.
 pub fn missing<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
     let error = Error::new(code, format!("there is no {what} \"{name}\""));
     match nearest(name, names) {
@@ -227,7 +227,7 @@ pub fn missing<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item
     }
 }
 
-/// The candidate closest to `name`, if one is close enough to be meant: for hints like `did you mean "price"?`.
+/// Returns the candidate closest to `name`, if it is close enough to be a typo: for hints like `did you mean "price"?`.
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let distance_max = ((name.chars().count() + 1) / 3).max(1);
     candidates
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_survive_the_wire_and_are_unique() {
+    fn code_numbers_are_unique_and_fit_iproto() {
         let mut seen = std::collections::BTreeSet::new();
         for code in Code::ALL {
             assert!(seen.insert(*code as u32), "{code:?} twice");
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn nearest_finds_a_slip_and_nothing_else() {
+    fn nearest_matches_only_typos() {
         let columns = ["price", "quantity", "name"];
         assert_eq!(nearest("pirce", columns), Some("price"));
         assert_eq!(nearest("prise", columns), Some("price"));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_at_the_end_of_a_character_and_keeps_its_hint() {
+    fn a_long_message_is_truncated_at_a_character_boundary_and_keeps_its_hint() {
         const BYTES: usize = 511;
         let there_and_back = |message: &str, hint: &str| {
             let text = Error::new(Code::CheckViolation, message).with_hint(hint).to_text(BYTES);

@@ -1,25 +1,27 @@
-//! The format of a cluster's log entries and files: which builds can read them.
+//! The format version of a cluster's log entries and files, which determines the builds that can read them.
 
 use crate::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Counts the changes that older builds can not read. `docs/architecture/catalog.md` lists what came with each.
+/// A format version, incremented for each change that older builds cannot read. `docs/architecture/catalog.md` lists
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Format(pub u8);
 
 impl Format {
     pub const FIRST: Format = Format(1);
-    /// The newest one that this build reads and writes.
+    /// The newest format that this build reads and writes.
     pub const NEWEST: Format = Format(7);
 
-    /// Whether it is the one of all builds, which is never written down.
+    /// Whether this is the initial format, which is omitted when serialising.
     pub fn is_first(&self) -> bool {
         *self == Self::FIRST
     }
 
-    /// Errors: `Corrupted` when a build that reads `reads` at most can not read `what`.
+    /// Errors: `Corrupted` if this format is newer than `reads`, the build's highest. `what` names the data in the
+    /// message.
     pub fn check(self, what: &str, reads: Format) -> Result<()> {
         if (Self::FIRST..=reads).contains(&self) {
             return Ok(());

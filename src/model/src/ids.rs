@@ -3,16 +3,16 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Raft's number of an instance. Never reused: an instance that rejoins under its old name gets a new one.
+/// The Raft id of an instance. Never reused: an instance that rejoins under its old name gets a new one.
 pub type RaftId = u64;
 /// The id of a table, which is also the id of its box space on every instance.
 pub type TableId = u32;
 /// A bucket, from 1 to the tier's bucket count.
 pub type BucketId = u32;
-/// Counts the owners of a bucket range: one more each time the range changes hands.
+/// The ownership version of a bucket range, incremented each time the range changes owner.
 pub type Epoch = u64;
 
-/// Defines a name: a string with a type of its own, so that one kind can not be passed for another.
+/// Defines a string newtype, so that one kind of name cannot be passed for another.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -1,11 +1,9 @@
-//! JSON as text: whether a text is JSON, and its parts, cut out as they were written.
-//!
-//! Nothing is built from the text but what is asked for, and nesting is bounded.
+//! Validates JSON strings and extracts their parts as written, without building a tree. Nesting is limited.
 
-/// How deep arrays and objects may nest.
+/// The maximum nesting depth of arrays and objects.
 const DEPTH_MAX: usize = 128;
 
-/// Whether a text is one JSON value.
+/// Whether a string is exactly one JSON value.
 pub fn is_json(text: &str) -> bool {
     let mut cursor = Cursor { bytes: text.as_bytes(), at: 0 };
     cursor.blanks();
@@ -15,7 +13,7 @@ pub fn is_json(text: &str) -> bool {
     }
 }
 
-/// A string's content, or the value as it was written; None for null.
+/// Returns the unescaped content of a JSON string, or any other value as written; None for null.
 pub fn plain(json: &str) -> Option<String> {
     match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inside) => Some(unescaped(inside)),
@@ -58,14 +56,14 @@ fn unescaped(text: &str) -> String {
     out
 }
 
-/// The value of an object's field: the last one of the name, as in PostgreSQL.
+/// Returns the value of an object's field; of duplicate names the last one, as in PostgreSQL.
 pub fn field<'a>(json: &'a str, key: &str) -> Option<&'a str> {
     let mut found = None;
     members(json, &mut |name, value| found = if name == key { Some(value) } else { found })?;
     found
 }
 
-/// Calls `each` with the names and values of an object; None when the text is none.
+/// Calls `each` with the names and values of an object; None if the input is not an object.
 pub fn members<'a>(json: &'a str, each: &mut dyn FnMut(String, &'a str)) -> Option<()> {
     let mut cursor = Cursor { bytes: json.as_bytes(), at: 0 };
     cursor.blanks();
@@ -92,7 +90,7 @@ pub fn members<'a>(json: &'a str, each: &mut dyn FnMut(String, &'a str)) -> Opti
     }
 }
 
-/// An array's item, counted from 0, or from the end when negative.
+/// Returns an array's item, counted from 0, or from the end if `at` is negative.
 pub fn item(json: &str, at: i64) -> Option<&str> {
     let mut all = Vec::new();
     items(json, &mut |item| all.push(item))?;
@@ -100,7 +98,7 @@ pub fn item(json: &str, at: i64) -> Option<&str> {
     all.get(usize::try_from(at).ok()?).copied()
 }
 
-/// Calls `each` with the items of an array; None when the text is none.
+/// Calls `each` with the items of an array; None if the input is not an array.
 pub fn items<'a>(json: &'a str, each: &mut dyn FnMut(&'a str)) -> Option<()> {
     let mut cursor = Cursor { bytes: json.as_bytes(), at: 0 };
     cursor.blanks();
@@ -121,7 +119,7 @@ pub fn items<'a>(json: &'a str, each: &mut dyn FnMut(&'a str)) -> Option<()> {
     }
 }
 
-/// Walks over a text; each step is None where it is not JSON.
+/// A JSON scanner. Its methods return None on invalid input.
 struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -240,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_told_from_other_texts() {
+    fn only_valid_json_is_accepted() {
         for text in ["{}", " [1, 2.5e-3, -0] ", "null", "\"a\\u00e4\\n\"", "{\"a\": {\"b\": [true, false]}}"] {
             assert!(is_json(text), "{text}");
         }
@@ -251,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_cut_out_as_they_were_written() {
+    fn fields_and_items_are_extracted_as_written() {
         let json = r#"{"a": 1, "b" : [1, {"x": "y\"z"}], "a": 2}"#;
         assert_eq!(field(json, "a"), Some("2"));
         assert_eq!(field(json, "b"), Some(r#"[1, {"x": "y\"z"}]"#));

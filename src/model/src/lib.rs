@@ -1,7 +1,7 @@
 //! The types that every crate shares: identifiers, SQL types and values, table definitions, errors.
 //!
-//! Plain data without I/O. Nothing here knows Tarantool, Raft or the query engine; the crates that do translate from
-//! and to these types at their own edges.
+//! Plain data without I/O. Nothing here depends on Tarantool, Raft or DataFusion; the crates that do convert to and
+//! from these types.
 
 pub mod access;
 pub mod comparand;

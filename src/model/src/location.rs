@@ -1,4 +1,4 @@
-//! In which tiers the rows of a table live, and the statements that change tiers and rules.
+//! Tier placement: the rules that assign a table's rows to tiers, and the statements that change tiers and rules.
 
 use crate::ids::{BucketId, TierName};
 use crate::temporal::MICROS_PER_DAY;
@@ -8,7 +8,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-/// The buckets of a tier: `count` of them behind `offset`. No two tiers share a number, so a bucket names its tier.
+/// The buckets of a tier: `offset + 1` to `offset + count`. No two tiers share a bucket id, so the id identifies the
+/// tier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TierBuckets {
     pub tier: TierName,
@@ -22,7 +23,7 @@ impl TierBuckets {
     }
 }
 
-/// Some values of one column.
+/// A list or a range of values of one column.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ValueSet {
     /// In ascending order, once they have the column's type.
@@ -34,7 +35,7 @@ fn compare(a: &Value, b: &Value) -> Ordering {
     crate::program::order(a, b).ok().flatten().unwrap_or(Ordering::Less)
 }
 
-/// Whether something can lie between two bounds.
+/// Whether the range between two bounds can contain a value.
 fn encloses(lower: Bound<&Value>, upper: Bound<&Value>) -> bool {
     match (lower, upper) {
         (Unbounded, _) | (_, Unbounded) => true,
@@ -43,7 +44,7 @@ fn encloses(lower: Bound<&Value>, upper: Bound<&Value>) -> bool {
     }
 }
 
-/// Whether a bound lets in all that another does. `outwards` is `Less` for lower bounds.
+/// Whether the bound `outer` admits every value that `inner` does. `outwards` is `Less` for lower bounds.
 fn reaches(outer: &Bound<Value>, inner: &Bound<Value>, outwards: Ordering) -> bool {
     match (outer, inner) {
         (Unbounded, _) => true,
@@ -72,7 +73,7 @@ impl ValueSet {
         }
     }
 
-    /// The set as a column of this type holds it.
+    /// Converts the set's values to a column type.
     ///
     /// Errors: `WrongType`, `ValueOutOfRange`; `InvalidStatement` for NULL, a value that would be rounded, or an empty
     /// range.
@@ -88,7 +89,7 @@ impl ValueSet {
                 _ => false,
             };
             if value.is_null() || is_rounded {
-                Err(invalid(format!("no key of type {ty} is {given}")))
+                Err(invalid(format!("{given} is not a valid key of type {ty}")))
             } else {
                 Ok(value)
             }
@@ -107,10 +108,10 @@ impl ValueSet {
                 Self::List(values)
             }
         };
-        if set.overlaps(&set) { Ok(set) } else { Err(invalid(format!("no row meets {}", self.to_sql("value")))) }
+        if set.overlaps(&set) { Ok(set) } else { Err(invalid(format!("no row can satisfy {}", self.to_sql("value")))) }
     }
 
-    /// The condition on a column, for people.
+    /// Formats the set as a condition on a column, for display.
     pub fn to_sql(&self, column: &str) -> String {
         let literal = |value: &Value| match value {
             Value::Integer(_) | Value::Decimal(_) | Value::Double(_) | Value::Boolean(_) | Value::Bytes(_) => {
@@ -135,7 +136,7 @@ impl ValueSet {
     }
 }
 
-/// Which rows of a table live in a tier.
+/// A rule that assigns the rows with certain values to a tier.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
     pub name: String,
@@ -143,14 +144,14 @@ pub struct Rule {
     pub buckets: TierBuckets,
 }
 
-/// From a sharding key to its tier.
+/// The mapping from a table's sharding keys to tiers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Tiering {
-    /// For rows that no rule takes.
+    /// The tier of rows that match no rule.
     pub rest: TierBuckets,
-    /// The place in the sharding key of the column that all rules name.
+    /// The position, within the sharding key, of the column that all rules test.
     pub part: usize,
-    /// No two overlap.
+    /// The rules, of which no two overlap.
     pub rules: Vec<Rule>,
 }
 
@@ -187,7 +188,7 @@ impl Tiering {
         self.tiers_of(&ValueSet::Range(Unbounded, Unbounded))
     }
 
-    /// Whether equal keys come to the same tier by both, whatever the rules are called.
+    /// Whether both map equal keys to the same tier, ignoring rule names.
     pub fn is_like(&self, other: &Self) -> bool {
         let is_within = |one: &Self, other: &Self| {
             let has = |rule: &Rule| {
@@ -199,16 +200,16 @@ impl Tiering {
     }
 }
 
-/// Where a sharded table's rows are, and where they are going.
+/// The tier placement of a sharded table's rows, including a relocation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Location {
     /// None for a table that has always been in the tier that the cluster was founded with.
     pub present: Option<Box<Tiering>>,
-    /// During a relocation: the tiering by which copies of rows lie around that nobody may see.
+    /// During a relocation: the placement of the row copies that must stay invisible.
     pub shadow: Option<Box<Tiering>>,
     /// The table's version when rows last changed their buckets.
     pub switched: u64,
-    /// The first and the last of some versions of the table that differ in nothing but this record.
+    /// The first and last of a run of table versions that differ only in this record.
     pub alike: (u64, u64),
 }
 
@@ -218,7 +219,7 @@ impl Location {
     }
 }
 
-/// What SQL asks of tiers and rules.
+/// A change to tiers or placement rules, as SQL requests it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PlacementChange {
     CreateTier {
@@ -275,7 +276,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Of even numbers, so that something lies between any two.
+    /// Sets of even numbers, so that there is a value between any two.
     fn sets() -> impl Strategy<Value = ValueSet> {
         let value = || (0..6i64).prop_map(|half| Value::Integer(half * 2));
         let bound = || prop_oneof![value().prop_map(Included), value().prop_map(Excluded), Just(Unbounded)];
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_its_column_would_round_is_no_key() {
+    fn a_value_that_its_column_would_round_is_refused() {
         let is_key = |value, ty| ValueSet::List(vec![value]).typed(ty).is_ok();
         let cents = ColumnType::Decimal { precision: 9, scale: 2 };
         assert!(
@@ -298,13 +299,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn overlaps_and_tiers_agree_with_single_values(rule in sets(), asked in sets()) {
-            let values: Vec<Value> = (-1..12).map(Value::Integer).filter(|value| asked.contains(value)).collect();
-            prop_assert_eq!(rule.overlaps(&asked), values.iter().any(|value| rule.contains(value)));
+        fn overlaps_and_tiers_agree_with_single_values(rule in sets(), queried in sets()) {
+            let values: Vec<Value> = (-1..12).map(Value::Integer).filter(|value| queried.contains(value)).collect();
+            prop_assert_eq!(rule.overlaps(&queried), values.iter().any(|value| rule.contains(value)));
             let buckets = |tier: &str, offset| TierBuckets { tier: tier.into(), offset, count: 10 };
             let mut tiering = Tiering::new(buckets("default", 0));
             tiering.rules.push(Rule { name: "r".into(), values: rule, buckets: buckets("eu", 10) });
-            prop_assert!(values.iter().all(|value| tiering.tiers_of(&asked).contains(&tiering.tier_of(value))));
+            prop_assert!(values.iter().all(|value| tiering.tiers_of(&queried).contains(&tiering.tier_of(value))));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! MessagePack, as much of it as rows and requests need: writers that append to a buffer, and a reader over borrowed
-//! bytes that never trusts a length.
+//! The subset of MessagePack that rows and requests need: writers that append to a buffer, and a reader over borrowed
+//! bytes that validates every length.
 
 use crate::decimal::{self, Decimal};
 use crate::error::{Code, Error, Result};
@@ -7,7 +7,7 @@ use crate::temporal;
 use crate::value::{UUID_EXT_TYPE, Value};
 use std::borrow::Cow;
 
-/// How deep arrays and maps may nest in a request. The reader recurses, and a fiber's stack is small.
+/// The maximum nesting depth of arrays and maps in a request. The reader recurses, and a fiber's stack is small.
 pub const DEPTH_MAX: usize = 32;
 
 pub fn write_nil(out: &mut Vec<u8>) {
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
             0xdd => self.len32()?,
             _ => return Err(expected("an array")),
         };
-        // Each element takes a byte at least, so a length beyond that is a lie.
+        // Each element takes at least one byte, so a larger length is invalid.
         if len > self.rest.len() { Err(broken()) } else { Ok(len) }
     }
 
@@ -190,12 +190,12 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.str_bytes()?).map_err(|_| Error::new(Code::Argument, "a string is not valid UTF-8"))
     }
 
-    /// A string of any bytes: what is not valid UTF-8 in it is replaced.
+    /// Reads a string, replacing invalid UTF-8.
     pub fn str_lossy(&mut self) -> Result<Cow<'a, str>> {
         self.str_bytes().map(String::from_utf8_lossy)
     }
 
-    /// A string that need not be UTF-8, as Lua has them.
+    /// Reads a string that need not be UTF-8, as Lua strings may not be.
     pub fn str_bytes(&mut self) -> Result<&'a [u8]> {
         let len = match self.u8()? {
             marker @ 0xa0..=0xbf => usize::from(marker & 31),
@@ -237,7 +237,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number of any kind as a double.
+    /// Reads a number of any kind as a double.
     pub fn number(&mut self) -> Result<f64> {
         match self.value()? {
             Value::Integer(i) => Ok(i as f64),
@@ -247,7 +247,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The bytes of the next object, whatever it is. Does not recurse.
+    /// Reads the raw bytes of the next object of any type. Does not recurse.
     pub fn raw(&mut self) -> Result<&'a [u8]> {
         let start = self.rest;
         let mut objects: usize = 1;
@@ -306,7 +306,7 @@ impl<'a> Reader<'a> {
         self.raw().map(|_| ())
     }
 
-    /// The next object as a value.
+    /// Reads the next object as a value.
     pub fn value(&mut self) -> Result<Value> {
         self.value_at(0)
     }
@@ -399,7 +399,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn integers_take_the_shortest_form_and_come_back(value in any::<i64>(), shift in 0u32..64) {
+        fn integers_use_the_shortest_form_and_round_trip(value in any::<i64>(), shift in 0u32..64) {
             let value = value >> shift;
             let mut ours = Vec::new();
             write_int(&mut ours, value);
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_lie_are_refused_without_allocating() {
+    fn excessive_lengths_are_refused_without_allocating() {
         for bytes in
             [&[0xdd, 0xff, 0xff, 0xff, 0xff][..], &[0xdf, 0xff, 0xff, 0xff, 0xff], &[0xdb, 0xff, 0xff, 0xff, 0xff, 1]]
         {

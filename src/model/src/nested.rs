@@ -4,7 +4,8 @@ use crate::error::{Code, Error, Result};
 use crate::msgpack::{Reader, write_bin};
 use std::borrow::Cow;
 
-/// How deep a value may nest for Lua. Tarantool encodes no deeper one, but its decoder recurses without a limit.
+/// The maximum nesting depth of a value passed to Lua. Tarantool encodes nothing deeper, but its decoder recurses
+/// without a limit.
 pub const LUA_DEPTH_MAX: usize = 128;
 
 /// A scalar, or the header of an array or a map.
@@ -70,7 +71,7 @@ pub fn check_depth(bytes: &[u8]) -> Result<()> {
     })
 }
 
-/// Checks that connectors can build the maps of a value: Python hashes no array or map, and Lua no NaN.
+/// Checks that connectors can decode the maps in a value: Python cannot use an array or a map as a key, nor Lua a NaN.
 ///
 /// Errors: `Argument`.
 pub fn check_keys(bytes: &[u8]) -> Result<()> {
@@ -90,8 +91,8 @@ pub fn has_binary(bytes: &[u8]) -> bool {
         .any(|token| matches!(token, Token::Binary))
 }
 
-/// The value with binary data in place of each string that is not UTF-8. Lua before Tarantool 3 encodes all bytes as
-/// strings, and connectors fail to read a whole answer that has one such string.
+/// Replaces each string that is not UTF-8 with binary data. Lua before Tarantool 3 encodes all bytes as strings, and
+/// connectors fail to read a whole response that contains one such string.
 pub fn invalid_text_as_binary(bytes: &[u8]) -> Cow<'_, [u8]> {
     let (mut reader, mut out, mut copied) = (Reader::new(bytes), Vec::new(), 0);
     while !reader.is_empty() {

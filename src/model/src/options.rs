@@ -1,4 +1,5 @@
-//! Maps of options as users write them: only known names, each read with its type and bounds. All errors are `Argument`.
+//! Parses option maps from users: refuses unknown names, and checks each value's type and range. All errors are
+//! `Argument`.
 
 use crate::error::{Code, Error, Result, missing};
 use crate::msgpack::Reader;
@@ -6,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 const NIL: &[u8] = &[0xc0];
-/// Lua sends an empty table as one or the other.
+/// Lua encodes an empty table as either of these.
 pub const EMPTY_ARRAY: &[u8] = &[0x90];
 pub const EMPTY_MAP: &[u8] = &[0x80];
 
@@ -16,7 +17,7 @@ pub struct Options<'a> {
     given: Vec<(&'a str, &'a [u8])>,
 }
 
-/// The names of a MessagePack map with the bytes of their values. Nil is an empty map.
+/// Returns the keys of a MessagePack map with the raw bytes of their values. Nil is an empty map.
 pub fn entries(map: &[u8]) -> Result<Vec<(&str, &[u8])>> {
     if map == NIL || map == EMPTY_ARRAY {
         return Ok(Vec::new());
@@ -26,7 +27,7 @@ pub fn entries(map: &[u8]) -> Result<Vec<(&str, &[u8])>> {
     (0..reader.map_len().map_err(wrong)?).map(|_| Ok((reader.str().map_err(wrong)?, reader.raw()?))).collect()
 }
 
-/// The bytes of the items of a MessagePack array. Nil is an empty array.
+/// Returns the raw bytes of the items of a MessagePack array. Nil is an empty array.
 pub fn items(array: &[u8]) -> Result<Vec<&[u8]>> {
     if array == NIL || array == EMPTY_MAP {
         return Ok(Vec::new());
@@ -35,11 +36,13 @@ pub fn items(array: &[u8]) -> Result<Vec<&[u8]>> {
     (0..reader.array_len()?).map(|_| reader.raw()).collect()
 }
 
-/// A map of names to strings.
+/// Reads a map of names to strings.
 pub fn texts(map: &[u8]) -> Result<BTreeMap<String, String>> {
     let text = |(name, value): (&str, &[u8])| match Reader::new(value).str() {
         Ok(text) => Ok((name.to_owned(), text.to_owned())),
-        Err(_) => Err(Error::new(Code::Argument, format!("the value of \"{name}\" is a string: put it in quotes"))),
+        Err(_) => {
+            Err(Error::new(Code::Argument, format!("the value of \"{name}\" must be a string: put it in quotes")))
+        }
     };
     entries(map)?.into_iter().map(text).collect()
 }
@@ -63,7 +66,7 @@ impl<'a> Options<'a> {
         self.given.iter().find(|(given, _)| *given == name).map(|(_, value)| *value)
     }
 
-    /// An option as `read` understands it; `takes` says in the error what would be right.
+    /// Decodes an option with `read`; `takes` describes the accepted values for the error message.
     pub fn get<T>(
         &self,
         name: &str,
@@ -74,13 +77,13 @@ impl<'a> Options<'a> {
         self.raw(name).map(|value| read(Reader::new(value)).ok_or_else(wrong)).transpose()
     }
 
-    /// A string of 1 to 255 bytes.
+    /// Reads a string of 1 to 255 bytes.
     pub fn name(&self, name: &str) -> Result<Option<&'a str>> {
         let fits = |text: &&str| (1..=255).contains(&text.len());
         self.get(name, || "a string of 1 to 255 bytes".into(), |mut value| value.str().ok().filter(fits))
     }
 
-    /// The same for one that has to be given.
+    /// Like `name`, for a required option.
     pub fn required_name(&self, name: &str) -> Result<&'a str> {
         self.name(name)?.ok_or_else(|| Error::new(Code::Argument, format!("option \"{name}\" is missing")))
     }
@@ -94,21 +97,21 @@ impl<'a> Options<'a> {
         self.get(name, takes, |mut value| value.int().ok().filter(|number| range.contains(number))?.try_into().ok())
     }
 
-    /// A number of seconds within the range, as milliseconds.
+    /// Reads a number of seconds within the range, and returns milliseconds.
     pub fn duration_ms(&self, name: &str, seconds: RangeInclusive<f64>) -> Result<Option<u64>> {
         let takes = || format!("a number of seconds from {} to {}", seconds.start(), seconds.end());
         let given = self.get(name, takes, |mut value| value.number().ok().filter(|number| seconds.contains(number)))?;
         Ok(given.map(|seconds| (seconds * 1e3).round() as u64))
     }
 
-    /// One of some words, as what it stands for.
+    /// Reads one of the given words, and returns the value paired with it.
     pub fn choice<T: Copy>(&self, name: &str, words: &[(&str, T)]) -> Result<Option<T>> {
         let takes = || format!("one of: {}", words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "));
         let meaning = |given: &str| words.iter().find(|(word, _)| *word == given).map(|(_, meaning)| *meaning);
         self.get(name, takes, |mut value| meaning(value.str().ok()?))
     }
 
-    /// The MessagePack of an array; an empty one when it is not given.
+    /// Returns the raw bytes of an array option; an empty array if it is not given.
     pub fn array(&self, name: &str) -> Result<&'a [u8]> {
         let read = |mut value: Reader<'a>| match value.rest() {
             EMPTY_MAP => Some(EMPTY_ARRAY),
@@ -117,7 +120,7 @@ impl<'a> Options<'a> {
         Ok(self.get(name, || "an array".into(), read)?.unwrap_or(EMPTY_ARRAY))
     }
 
-    /// A map whose values `read` understands, by their names; an empty one when it is not given.
+    /// Reads a map option, decoding its values with `read`; an empty map if it is not given.
     pub fn map<T>(&self, name: &str, read: impl Fn(&'a [u8]) -> Result<T>) -> Result<BTreeMap<String, T>> {
         let entry = |(key, value): (&str, &'a [u8])| match read(value) {
             Ok(value) => Ok((key.to_owned(), value)),

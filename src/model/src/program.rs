@@ -1,9 +1,9 @@
 //! Expressions that are part of a table's definition: CHECK constraints and defaults that are computed for each row.
 //!
-//! An expression is kept as the steps of a stack machine, so that it travels in the catalog and is evaluated anywhere,
-//! the tx thread included, without a query engine, recursion or unbounded work. The `sql` crate compiles it and has
-//! checked its types; here are the meanings, which are SQL's: NULL is unknown, integers do not wrap around, decimals
-//! are exact.
+//! An expression is stored as the steps of a stack machine. It can then be replicated in the catalog and evaluated
+//! anywhere, even on the tx thread, without DataFusion, recursion or unbounded work. The `sql` crate compiles it and
+//! checks its types. This module implements SQL's semantics: NULL is unknown, integers do not wrap around, decimals are
+//! exact.
 
 use crate::conversion::convert;
 use crate::decimal::Decimal;
@@ -14,23 +14,23 @@ use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
-/// The longest program.
+/// The maximum number of steps in a program.
 pub const STEPS_MAX: usize = 2_000;
-/// Bytes that the texts made by a program's steps may have together, for one row.
+/// The maximum total size of the strings that a program produces for one row.
 const TEXT_BYTES_MAX: usize = 64 << 20;
-/// Digits behind the point that a quotient of decimals has at least, as in queries.
+/// The minimum scale of a quotient of decimals, as in queries.
 const QUOTIENT_SCALE_MIN: u8 = 16;
 /// DECIMAL without a precision, for messages.
 const NUMERIC: ColumnType = ColumnType::Decimal { precision: 38, scale: 10 };
 
-/// An expression, and how it was written.
+/// A compiled expression with its SQL text.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Program {
     pub text: String,
     pub steps: Vec<Step>,
 }
 
-/// One step: takes its operands off the stack, the last one first, and leaves its value there.
+/// One instruction: pops its operands, the last one first, and pushes its result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
     /// The row's column at this position.
@@ -69,10 +69,10 @@ pub enum Step {
     Or,
     Like,
     Coalesce,
-    // The rest is for procedures, whose programs are never stored: no format has these steps.
-    /// The first characters of a text.
+    // The remaining steps are for procedures, whose programs are never stored, so they are not part of any format.
+    /// Truncates a string to this many characters.
     Cut(u32),
-    /// A number, or the text of one, as a decimal with all its digits.
+    /// Converts a number or a numeric string to a decimal, without rounding.
     ToDecimal,
     /// The quotient of decimals or integers, as a decimal.
     DivideDecimals,
@@ -88,7 +88,7 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-/// What a program reads while it runs.
+/// The inputs of a running program: the row, the clock and a source of UUIDs.
 pub trait Surroundings {
     /// The value of a column of the row.
     fn column(&self, position: usize) -> Result<Value>;
@@ -99,7 +99,7 @@ pub trait Surroundings {
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
-        Err(Error::internal("a condition depends on chance"))
+        Err(Error::internal("a condition depends on a random value"))
     }
 }
 
@@ -112,7 +112,7 @@ impl Program {
         })
     }
 
-    /// Whether it has a step that came with the conversions of columns.
+    /// Whether the program has a `Convert` step, which older formats lack.
     pub fn converts(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Convert { .. }))
     }
@@ -122,20 +122,20 @@ impl Program {
         !self.steps.iter().any(|step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid))
     }
 
-    /// The value of the expression.
+    /// Evaluates the expression.
     ///
-    /// Errors: `ValueOutOfRange`, `DivisionByZero` and `WrongType`; `LimitExceeded` for texts that grow too long; `Internal`
-    /// for steps that are no program.
-    pub fn evaluate(&self, around: &dyn Surroundings) -> Result<Value> {
-        // Errors are values until something needs them: `a <> 0 AND 1 / a > 2` is false for 0.
+    /// Errors: `ValueOutOfRange`, `DivisionByZero` and `WrongType`; `LimitExceeded` for strings that grow too long;
+    /// `Internal` for a malformed program.
+    pub fn evaluate(&self, context: &dyn Surroundings) -> Result<Value> {
+        // Errors stay on the stack until an operator needs the value: `a <> 0 AND 1 / a > 2` is false for 0.
         let mut stack: Vec<Result<Value>> = Vec::with_capacity(8);
         let mut bytes_left = TEXT_BYTES_MAX;
         for step in &self.steps {
             let value = match step {
-                Step::Column(position) => around.column(*position),
+                Step::Column(position) => context.column(*position),
                 Step::Constant(value) => Ok(value.clone()),
-                Step::Now => around.now().map(Value::TimestampTz),
-                Step::NewUuid => around.new_uuid().map(Value::Uuid),
+                Step::Now => context.now().map(Value::TimestampTz),
+                Step::NewUuid => context.new_uuid().map(Value::Uuid),
                 step if step.is_binary() => {
                     let (right, left) = (pop(&mut stack)?, pop(&mut stack)?);
                     binary(step, left, right)
@@ -183,7 +183,10 @@ fn broken() -> Error {
 
 fn too_long() -> Error {
     let mib = TEXT_BYTES_MAX >> 20;
-    Error::new(Code::LimitExceeded, format!("an expression of the table makes more than {mib} MiB of text of a row"))
+    Error::new(
+        Code::LimitExceeded,
+        format!("an expression of the table produces more than {mib} MiB of text for a row"),
+    )
 }
 
 fn unary(step: &Step, value: Value) -> Result<Value> {
@@ -269,7 +272,7 @@ impl Comparison {
     }
 }
 
-/// The order of two values; None where there is none, for NaN.
+/// Compares two values; None if one is NaN.
 pub(crate) fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
     use Value::*;
     Ok(match (left, right) {
@@ -370,7 +373,7 @@ fn quotient(a: Decimal, b: Decimal) -> Result<Decimal> {
         || Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result has too many digits for a decimal"));
     let scale = a.scale.max(b.scale).max(QUOTIENT_SCALE_MIN);
     let (mut digits, mut rest) = (a.unscaled.unsigned_abs() / divisor, a.unscaled.unsigned_abs() % divisor);
-    // Long division. Ten times the rest may not fit 128 bits, so it is added up modulo the divisor.
+    // Long division. Ten times the remainder may not fit 128 bits, so it is summed modulo the divisor.
     for _ in 0..scale - a.scale + b.scale {
         let (mut digit, mut sum) = (0, 0);
         for _ in 0..10 {
@@ -412,12 +415,12 @@ fn unfit(step: &Step, value: &Value) -> Error {
     Error::new(Code::WrongType, format!("{name} does not apply to {value}, which is {}", value.kind()))
 }
 
-/// The most that is compared for one `LIKE`: characters of the text times those of a part of the pattern.
+/// The work limit of one `LIKE`: the string's length times the length of a pattern segment.
 const LIKE_STEPS_MAX: usize = 100_000_000;
 
-/// LIKE with `%`, `_` and the escape character `\`. Linear but for parts of the pattern with `_` between two `%`.
+/// LIKE with `%`, `_` and the escape character `\`. Runs in linear time, except for segments with `_` between two `%`.
 ///
-/// Errors: `LimitExceeded` where these would take too long.
+/// Errors: `LimitExceeded` if such a segment would take too long.
 fn is_like(text: &str, pattern: &str) -> Result<bool> {
     let pattern = pattern_of(pattern);
     let mut parts: Vec<&[Part]> = pattern.split(|part| *part == Part::Many).collect();
@@ -437,7 +440,7 @@ fn is_like(text: &str, pattern: &str) -> Result<bool> {
     Ok(end.is_some_and(|at| behind(&left[at..], last) == Some("")))
 }
 
-/// What follows a part at the beginning of a text.
+/// Matches a pattern segment at the start of a string, and returns the rest of the string.
 fn behind<'t>(text: &'t str, part: &[Part]) -> Option<&'t str> {
     let mut chars = text.chars();
     let fits = part.iter().all(|part| match (part, chars.next()) {
@@ -447,7 +450,7 @@ fn behind<'t>(text: &'t str, part: &[Part]) -> Option<&'t str> {
     fits.then_some(chars.as_str())
 }
 
-/// What follows the first place of a part in a text.
+/// Finds the first match of a pattern segment, and returns the rest of the string after it.
 fn find<'t>(text: &'t str, part: &[Part]) -> Result<Option<&'t str>> {
     let plain: Option<String> =
         part.iter().map(|part| if let Part::Char(c) = part { Some(*c) } else { None }).collect();
@@ -531,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_keeps_an_error_from_mattering() {
+    fn a_false_operand_of_and_suppresses_an_error_in_the_other() {
         // a <> 0 AND 10 / a > 2
         let steps = |a: i64| {
             let not_zero = [Step::Column(0), constant(0), Step::Compare(Comparison::NotEqual)];
@@ -577,7 +580,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_do_not_grow_without_end() {
+    fn the_size_of_produced_strings_is_limited() {
         let long = [Step::Constant(Value::Text("x".into())), Step::Cast(ColumnType::Char { length: 1 << 20 })];
         let joined = |count: usize| {
             let more = std::iter::repeat_n(long.iter().cloned().chain([Step::Concatenate]), count).flatten();
@@ -609,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_program_is_refused() {
+    fn malformed_programs_are_refused() {
         for steps in [vec![], vec![Step::And], vec![constant(1), constant(2)], vec![Step::Column(3)]] {
             assert_eq!(run(steps.clone(), vec![]), Err(Code::Internal), "{steps:?}");
         }

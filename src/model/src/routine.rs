@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 pub const PARAMETERS_MAX: usize = 100;
-/// The longest body.
+/// The maximum size of a routine's body.
 pub const BODY_BYTES_MAX: usize = 256 << 10;
-/// How deep procedures may call one another.
+/// The maximum depth of nested procedure calls.
 pub const CALL_DEPTH_MAX: usize = 16;
 
-/// A routine's number. Never reused.
+/// A routine's id. Never reused.
 pub type RoutineId = u32;
 
-/// A procedure or a function. There is one of a name.
+/// A procedure or a function. Names are unique: there is no overloading.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Routine {
-    /// The catalog's to give, as the version is.
+    /// Assigned by the catalog, like `version`.
     pub id: RoutineId,
     pub name: String,
     pub kind: RoutineKind,
@@ -27,12 +27,12 @@ pub struct Routine {
     pub parameters: Vec<Parameter>,
     pub returns: Returns,
     pub body: String,
-    /// ON TABLE: where a procedure in Lua runs; None for where it was called.
+    /// ON TABLE: the master on which a Lua procedure runs; None to run it where it was called.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
-    /// SECURITY DEFINER: what it does is judged by its owner's rights.
+    /// SECURITY DEFINER: the routine runs with its owner's privileges.
     pub as_owner: bool,
-    /// The rights that a function's query needs. What a procedure needs is judged when it runs.
+    /// The privileges that a function's query requires. Those of a procedure are checked when it runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<Need>,
     /// The catalog version that last changed this definition.
@@ -41,15 +41,15 @@ pub struct Routine {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RoutineKind {
-    /// Stands in CALL.
+    /// Invoked with CALL.
     Procedure,
-    /// Stands in queries, where its body is put in its place.
+    /// Used in queries, where its body is inlined.
     Function,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Returns {
-    /// A procedure's answer is how many rows it changed.
+    /// The procedure returns only the number of rows it changed.
     Nothing,
     Value(ColumnType),
     /// RETURNS TABLE
@@ -60,15 +60,15 @@ pub enum Returns {
 pub enum Language {
     Sql,
     Plpgsql,
-    /// Any Lua: only `admin` may own it.
+    /// Unrestricted Lua: only `admin` may own such a routine.
     Lua,
 }
 
-/// The master of the rows that have a sharding key.
+/// The ON TABLE clause: selects the master that owns the rows with a given sharding key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     pub table: String,
-    /// The parameters whose values are the key, in its order.
+    /// The parameters whose values form the key, in key order.
     pub parameters: Vec<String>,
 }
 
@@ -76,7 +76,7 @@ pub struct Place {
 pub struct Parameter {
     pub name: String,
     pub ty: ColumnType,
-    /// What it is where a call does not say.
+    /// The value used when a call omits the argument.
     pub default: Option<Value>,
 }
 
@@ -98,7 +98,7 @@ impl Language {
         }
     }
 
-    /// The language of this name, in any case.
+    /// Parses a language name, ignoring case.
     pub fn named(name: &str) -> Option<Language> {
         [Language::Sql, Language::Plpgsql, Language::Lua]
             .into_iter()
@@ -134,14 +134,16 @@ impl Routine {
         if let Some(place) = &self.place
             && let Some(unknown) = place.parameters.iter().find(|name| self.parameters.iter().all(|p| p.name != **name))
         {
-            let message = format!("ON TABLE names \"{unknown}\", which is no parameter");
-            return Err(Error::new(Code::InvalidStatement, message).with_hint("it takes the parameters with the key"));
+            let message = format!("ON TABLE names \"{unknown}\", which is not a parameter");
+            return Err(
+                Error::new(Code::InvalidStatement, message).with_hint("list the parameters that hold the sharding key")
+            );
         }
         let mut optional = self.parameters.iter().skip_while(|parameter| parameter.default.is_none());
         match optional.find(|parameter| parameter.default.is_none()) {
             None => Ok(()),
             Some(parameter) => {
-                let message = format!("parameter \"{}\" stands behind one with a DEFAULT", parameter.name);
+                let message = format!("parameter \"{}\" follows a parameter with a DEFAULT", parameter.name);
                 Err(Error::new(Code::InvalidStatement, message).with_hint("give it a DEFAULT too"))
             }
         }

@@ -1,4 +1,4 @@
-//! Schema changes as SQL and Lua ask for them and the catalog carries them out, and what there is beside tables.
+//! Schema changes, as SQL and Lua request them and the catalog applies them, and view definitions.
 
 use crate::error::{Code, Error, Result};
 use crate::program::Program;
@@ -9,12 +9,12 @@ use crate::types::ColumnType;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
 
-/// How deep views may read one another.
+/// The maximum nesting depth of views.
 pub const VIEW_DEPTH_MAX: usize = 16;
-/// Changes in one batch: all of them are applied in one turn of the tx thread.
+/// The maximum number of changes in a batch, which is applied without yielding the tx thread.
 pub const BATCH_CHANGES_MAX: usize = 1_000;
 
-/// One change of the schema. Ids and versions are the catalog's to give: what a caller puts there is ignored.
+/// One schema change. The catalog assigns ids and versions, and ignores those that the caller supplies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SchemaChange {
     CreateTable {
@@ -34,7 +34,7 @@ pub enum SchemaChange {
         table: String,
         index: String,
     },
-    /// All rows go, the definition stays.
+    /// Deletes all rows and keeps the definition.
     Truncate {
         table: String,
     },
@@ -70,7 +70,7 @@ pub enum SchemaChange {
     DropRoutine {
         name: String,
     },
-    /// Changes that build on one another, and take effect together or not at all. None of them is a batch.
+    /// A sequence of changes that take effect atomically. Batches do not nest.
     Batch {
         changes: Vec<SchemaChange>,
         /// Names and versions of the tables whose columns the changes name by position.
@@ -81,7 +81,7 @@ pub enum SchemaChange {
 /// One change of a table's definition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Alteration {
-    /// The column comes last. Existing rows have its default.
+    /// Appends a column. Existing rows get its default.
     AddColumn {
         column: Column,
     },
@@ -119,18 +119,18 @@ pub enum Alteration {
     SetDurability {
         durability: Durability,
     },
-    /// To a type that holds every value of the present one, in the same form.
+    /// Changes to a wider type with the same stored form.
     SetType {
         column: String,
         ty: ColumnType,
     },
-    /// To any type, as part of a batch: `using` gives each row's new value. The column loses its default.
+    /// Changes to any type, as part of a batch: `using` computes each row's new value. The column loses its default.
     Convert {
         column: String,
         ty: ColumnType,
         using: Program,
     },
-    /// For a table without rows that was made without one, as part of a batch.
+    /// Adds a primary key to an empty table that was created without one, as part of a batch.
     AddPrimaryKey {
         columns: Vec<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,11 +147,11 @@ pub enum Alteration {
     },
 }
 
-/// A query with a name. Its text is expanded where it is used.
+/// A named query. Its SQL text is expanded where the view is used.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     pub name: String,
-    /// What its query calls each column, and what the view calls it.
+    /// Each column's name in the query and in the view.
     pub columns: Vec<(String, String)>,
     pub text: String,
     /// Tables and views that the query names.
@@ -164,7 +164,7 @@ pub struct View {
 }
 
 impl SchemaChange {
-    /// The name of what the change is about.
+    /// Returns the name of the changed object.
     pub fn subject(&self) -> &str {
         match self {
             SchemaChange::CreateTable { table } => &table.name,
@@ -184,7 +184,7 @@ impl SchemaChange {
         }
     }
 
-    /// The changes of a batch; any other change is its only part.
+    /// Returns the changes of a batch, or this change alone.
     pub fn parts(&self) -> &[SchemaChange] {
         match self {
             SchemaChange::Batch { changes, .. } => changes,
@@ -192,7 +192,7 @@ impl SchemaChange {
         }
     }
 
-    /// Whether the change is carried out as a batch.
+    /// Whether the change is executed as a batch.
     pub fn is_batch(&self) -> bool {
         matches!(
             self,
@@ -204,7 +204,8 @@ impl SchemaChange {
         )
     }
 
-    /// Whether a constraint or a default in it converts values, which came with batches.
+    /// Whether a constraint or a default in the change has a `Convert` step, which was introduced together with
+    /// batches.
     pub fn has_converting_program(&self) -> bool {
         let converts =
             |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.converts());
@@ -223,7 +224,7 @@ impl SchemaChange {
         }
     }
 
-    /// Whether the change concerns the catalog alone: no master has to build or to check anything before it holds.
+    /// Whether the change affects only the catalog: no master has to build or check anything before it takes effect.
     pub fn is_instant(&self) -> bool {
         match self {
             SchemaChange::CreateView { .. }
@@ -244,7 +245,7 @@ impl SchemaChange {
         }
     }
 
-    /// Whether builds that know no users do not know it either.
+    /// Whether this kind of change was introduced in the same format as users and roles.
     pub fn came_with_users(&self) -> bool {
         let alteration = if let SchemaChange::AlterTable { alteration, .. } = self { Some(alteration) } else { None };
         let is_new = |alteration: &Alteration| {
@@ -283,7 +284,7 @@ impl SchemaChange {
 }
 
 impl Alteration {
-    /// The definition as it is afterwards; the name of the table is the catalog's affair.
+    /// Applies the change to a table definition. Renaming the table is left to the catalog.
     ///
     /// Errors: `NoSuchColumn`.
     pub fn apply(&self, table: &mut Table) -> Result<()> {
@@ -345,13 +346,13 @@ impl Alteration {
                     .filter(|index| index.name == *from)
                     .for_each(|index| index.name.clone_from(to));
             }
-            // Kept beside the definition.
+            // Comments are stored outside the definition.
             Alteration::SetComment { .. } => {}
         }
         Ok(())
     }
 
-    /// What rows have to meet from now on, if the change asks for more than before.
+    /// Returns the constraint that the change adds, if any, which existing rows must satisfy.
     ///
     /// Errors: `NoSuchColumn`.
     pub fn new_check(&self, table: &Table) -> Result<Option<Check>> {
@@ -363,13 +364,13 @@ impl Alteration {
     }
 }
 
-/// The column keeps its position, hidden.
+/// Hides the column, which keeps its position.
 fn drop_column(table: &mut Table, at: usize) {
     let slot = &mut table.columns[at];
     *slot = slot.dropped(at);
 }
 
-/// The hidden key goes. A table that was sharded by it is sharded by the new one.
+/// Replaces the hidden primary key. A table that was sharded by it is sharded by the new key.
 fn add_primary_key(table: &mut Table, columns: &[String]) -> Result<()> {
     let new: Vec<usize> = columns.iter().map(|name| table.require_column(name)).collect::<Result<_>>()?;
     new.iter().for_each(|at| table.columns[*at].nullable = false);
@@ -395,7 +396,7 @@ impl View {
         for (at, (_, name)) in self.columns.iter().enumerate() {
             if self.columns[..at].iter().any(|(_, other)| other == name) {
                 let message = format!("view \"{}\" has two columns named \"{name}\"", self.name);
-                return Err(Error::new(Code::InvalidStatement, message).with_hint("name them apart with AS"));
+                return Err(Error::new(Code::InvalidStatement, message).with_hint("give them different names with AS"));
             }
         }
         Ok(())

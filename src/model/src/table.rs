@@ -1,4 +1,5 @@
-//! Table definitions: what the catalog replicates, the `sql` crate plans on, and the module makes box spaces from.
+//! Table definitions. The catalog replicates them, the `sql` crate plans with them, and the module creates box spaces
+//! from them.
 
 use crate::conversion::Rewrites;
 use crate::error::{Code, Error, Result, nearest};
@@ -11,7 +12,7 @@ use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Which of Tarantool's engines keeps a table.
+/// The Tarantool storage engine of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Engine {
     Memtx,
@@ -27,7 +28,7 @@ impl Engine {
     }
 }
 
-/// What a write waits for before it is answered, the least first.
+/// The logs that a write must reach before it is confirmed, weakest level first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Durability {
     /// The master's log alone: a change of master can lose it.
@@ -47,13 +48,13 @@ impl Durability {
         }
     }
 
-    /// The level of this name, in any case.
+    /// Parses a level name, ignoring case.
     pub fn named(name: &str) -> Option<Durability> {
         Durability::ALL.into_iter().find(|durability| durability.name().eq_ignore_ascii_case(name))
     }
 }
 
-/// Where a table's rows live.
+/// The distribution of a table's rows across the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Distribution {
     /// Every row on every instance, written through the Raft log.
@@ -68,19 +69,18 @@ pub struct Column {
     pub name: String,
     pub ty: ColumnType,
     pub nullable: bool,
-    /// The value that INSERT puts where it names none.
+    /// The value that INSERT uses when the column is omitted.
     pub default: Option<Value>,
-    /// The default, where INSERT computes it for each row.
+    /// The default, if INSERT computes it for each row.
     #[serde(default)]
     pub generated: Option<Generated>,
-    /// Whether the column is hidden from users: the key of a table that was made without one, or a column that was
-    /// dropped.
+    /// Whether the column is hidden from users: the key of a table created without one, or a dropped column.
     #[serde(default)]
     pub hidden: bool,
-    /// The column came later than the table: rows that were written before end in front of it, and have this value.
+    /// For a column added after the table was created: its value in older rows, whose tuples end before it.
     #[serde(default)]
     pub added: Option<Value>,
-    /// Whether Tarantool's format takes NULL though the column does not: the storage checks.
+    /// Whether Tarantool's space format allows NULL regardless of `nullable`; the storage layer then enforces NOT NULL.
     #[serde(default)]
     pub loose: bool,
 }
@@ -89,12 +89,12 @@ pub struct Column {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Generated {
     Computed(Program),
-    /// The next number of a sequence that belongs to the column. `always`: INSERT must not name a value.
+    /// The next value of a sequence owned by the column. With `always`, INSERT must not supply a value.
     Identity {
         sequence: Sequence,
         always: bool,
     },
-    /// The next number of a sequence with a name of its own.
+    /// The next value of a named sequence.
     NextOf {
         name: String,
         sequence: Sequence,
@@ -108,18 +108,18 @@ impl Column {
         Self { name, ty, nullable, default: None, generated: None, hidden: false, added: None, loose: false }
     }
 
-    /// What keeps the column's position when users do not have it.
+    /// Returns the hidden placeholder that keeps the position of a dropped column.
     pub fn dropped(&self, position: usize) -> Self {
         let bare = Column::new(format!("_pico_dropped_{position}"), self.ty, true);
         Self { hidden: true, added: self.added.clone(), ..bare }
     }
 
-    /// Whether only the cluster gives the column's numbers.
+    /// Whether the column is GENERATED ALWAYS AS IDENTITY.
     pub fn is_always_generated(&self) -> bool {
         matches!(self.generated, Some(Generated::Identity { always: true, .. }))
     }
 
-    /// Whether box itself lets NULL into the column.
+    /// Whether the box space allows NULL in the column.
     pub fn is_nullable_in_box(&self) -> bool {
         self.nullable || self.loose
     }
@@ -143,7 +143,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// NOT NULL as a condition, for as long as the rows that are there are checked.
+    /// Returns NOT NULL as a temporary constraint, used while existing rows are validated.
     pub fn not_null(column: &str, position: usize) -> Self {
         let steps = vec![Step::Column(position), Step::IsNull, Step::Not];
         Self {
@@ -152,7 +152,7 @@ impl Check {
         }
     }
 
-    /// The condition that no row meets, for as long as a table is getting its primary key.
+    /// Returns a constraint that no row satisfies, used while a primary key is being added.
     pub fn no_rows() -> Self {
         let program = Program { text: "FALSE".into(), steps: vec![Step::Constant(Value::Boolean(false))] };
         Self { name: "no rows before the primary key is added".into(), program }
@@ -162,10 +162,10 @@ impl Check {
         if *self == Self::no_rows() {
             let message = format!("a primary key can only be added to an empty table, and \"{table}\" would have rows");
             return Error::new(Code::CheckViolation, message)
-                .with_hint("make another table with the key and INSERT ... SELECT into it");
+                .with_hint("create another table with the key and INSERT ... SELECT into it");
         }
         let message = format!("a row of table \"{table}\" violates the check constraint \"{}\"", self.name);
-        Error::new(Code::CheckViolation, message).with_hint(format!("it has to meet {}", self.program.text))
+        Error::new(Code::CheckViolation, message).with_hint(format!("the row must satisfy {}", self.program.text))
     }
 }
 
@@ -183,10 +183,10 @@ pub struct Index {
 /// The state of a table. Only an operable one can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableState {
-    /// Announced; the masters are making its space.
+    /// Announced; the masters are creating its space.
     Preparing,
     Operable,
-    /// Being taken down; its space may be gone on some masters already.
+    /// Being dropped; some masters may have dropped its space already.
     Dropping,
 }
 
@@ -208,7 +208,7 @@ pub struct Table {
     pub primary_key_name: Option<String>,
     pub indexes: Vec<Index>,
     pub state: TableState,
-    /// What every row has to meet, the one that is being added by a pending change included.
+    /// The CHECK constraints, including one that a pending change is adding.
     #[serde(default)]
     pub checks: Vec<Check>,
     #[serde(default)]
@@ -219,14 +219,14 @@ pub struct Table {
     pub location: Location,
 }
 
-/// The hidden primary key of a table that was made without one.
+/// The hidden primary key column of a table that was created without one.
 pub const ROW_ID: &str = "_pico_row_id";
 
 /// The sharded table in which picodata keeps tasks, and the view through which users read and submit them.
 pub const TASK_ROWS: &str = "_pico_task_row";
 pub const TASKS: &str = "_pico_task";
 
-/// Bounds on definitions, so that no statement makes the catalog grow without limit.
+/// Limits on definitions, so that no statement can grow the catalog indefinitely.
 pub const COLUMNS_MAX: usize = 1600;
 pub const NAME_BYTES_MAX: usize = 255;
 pub const CHECKS_MAX: usize = 100;
@@ -242,7 +242,7 @@ impl Table {
         if !self.is_internal() {
             return Ok(());
         }
-        let error = Error::new(Code::AccessDenied, format!("table \"{}\" is the system's own", self.name));
+        let error = Error::new(Code::AccessDenied, format!("table \"{}\" is internal", self.name));
         Err(error.with_hint(format!("use {TASKS} and picodata.task")))
     }
 
@@ -258,7 +258,7 @@ impl Table {
         }
     }
 
-    /// The tiers that its rows live in; none for a global table.
+    /// Returns the tiers that can hold the table's rows; none for a global table.
     pub fn tiers(&self) -> Vec<&TierName> {
         match (&self.location.present, &self.distribution) {
             (Some(tiering), _) => tiering.tiers().into_iter().map(|buckets| &buckets.tier).collect(),
@@ -267,7 +267,7 @@ impl Table {
         }
     }
 
-    /// Says which rules keep the rows of a bucket in a tier that does not take them.
+    /// Extends an availability error with the rules that place the bucket's rows in the failing tier.
     pub fn explain(&self, bucket: BucketId, mut error: Error) -> Error {
         let rules = self.location.present.iter().flat_map(|tiering| &tiering.rules);
         let rules: Vec<_> = rules.filter(|rule| rule.buckets.contains(bucket)).collect();
@@ -282,7 +282,7 @@ impl Table {
         error
     }
 
-    /// Whether equal keys of both tables come to the same tier.
+    /// Whether both tables map equal keys to the same tier.
     pub fn is_tiered_like(&self, other: &Table) -> bool {
         match (&self.location.present, &other.location.present) {
             (Some(own), Some(its)) => own.is_like(its),
@@ -300,18 +300,19 @@ impl Table {
         keys.is_some_and(|(own, its)| own.len() == its.len() && own.iter().zip(its).all(is_alike))
     }
 
-    /// Whether rows are on their way to another tier, or what they left behind is being deleted.
+    /// Whether rows are being copied to another tier, or their old copies are being deleted.
     pub fn is_relocating(&self) -> bool {
         self.location.shadow.is_some()
     }
 
-    /// Whether this is that version of the definition, but for where its rows are.
+    /// Whether the definition equals that of `version`, apart from tier placement.
     pub fn is_same_as(&self, version: u64) -> bool {
         let (first, last) = self.location.alike;
         version == self.version || self.version == last && (first..last).contains(&version)
     }
 
-    /// How many fields stand before the first column in a stored tuple: the bucket id, for sharded tables.
+    /// Returns the number of fields before the first column in a stored tuple: 1, for the bucket id, if the table is
+    /// sharded.
     pub fn stored_offset(&self) -> usize {
         usize::from(!self.is_global())
     }
@@ -327,7 +328,7 @@ impl Table {
         positions.filter(|at| self.columns.get(*at).is_some_and(|column| !column.hidden))
     }
 
-    /// Errors: `SchemaChanged` when a request made for this version of the definition has to be made anew.
+    /// Errors: `SchemaChanged` if a request built for this version of the definition must be rebuilt.
     pub fn check_request(&self, version: u64) -> Result<()> {
         if version >= self.rewrites.version_min {
             return Ok(());
@@ -343,7 +344,7 @@ impl Table {
         self.columns.iter().all(|column| !column.hidden)
     }
 
-    /// Whether the table was made without a primary key of its own.
+    /// Whether the table was created without an explicit primary key.
     pub fn has_hidden_key(&self) -> bool {
         self.primary_key.iter().any(|at| self.columns[*at].hidden)
     }
@@ -354,7 +355,7 @@ impl Table {
         (!self.has_hidden_key()).then(name)
     }
 
-    /// Whether rows must be checked for more than what box's format says.
+    /// Whether rows need checks beyond the space format.
     pub fn is_checked(&self) -> bool {
         !self.checks.is_empty()
             || !self.rewrites.derived.is_empty()
@@ -368,7 +369,7 @@ impl Table {
         let row = &self.rewrites.derive(row)?;
         for (position, column) in self.columns.iter().enumerate() {
             if column.loose && !column.nullable && row.column(position)?.is_null() {
-                let message = format!("column \"{}\" of table \"{}\" can not be null", column.name, self.name);
+                let message = format!("column \"{}\" of table \"{}\" cannot be null", column.name, self.name);
                 return Err(Error::new(Code::NullViolation, message));
             }
         }
@@ -381,7 +382,7 @@ impl Table {
         Ok(())
     }
 
-    /// The position of a column that users see, or the error that names the nearest one.
+    /// Returns the position of a visible column, or an error that suggests the closest name.
     pub fn require_column(&self, name: &str) -> Result<usize> {
         self.column_position(name).ok_or_else(|| {
             let error = Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.name));
@@ -415,7 +416,7 @@ impl Table {
         for &position in &self.primary_key {
             if self.columns[position].nullable {
                 return invalid(format!(
-                    "column \"{}\" is part of the primary key and can not be nullable",
+                    "column \"{}\" is part of the primary key and cannot be nullable",
                     self.columns[position].name
                 ));
             }
@@ -452,7 +453,7 @@ impl Table {
                 return invalid(format!("constraint \"{}\" is named twice", check.name));
             }
             if check.program.columns().any(|column| column >= self.columns.len()) {
-                return invalid(format!("constraint \"{}\" reads a column that is not there", check.name));
+                return invalid(format!("constraint \"{}\" reads a column that does not exist", check.name));
             }
         }
         Ok(())
@@ -489,14 +490,14 @@ impl Table {
                 return invalid(format!("the {what} names column \"{}\" twice", column.name));
             }
             if column.ty == ColumnType::Json {
-                return invalid(format!("the {what} can not contain \"{}\" of type json", column.name));
+                return invalid(format!("the {what} cannot contain \"{}\" of type json", column.name));
             }
         }
         Ok(())
     }
 }
 
-/// Checks the name of something new.
+/// Checks the name of a new object; `what` is its kind.
 ///
 /// Errors: `InvalidStatement`.
 pub fn check_name(what: &str, name: &str) -> Result<()> {

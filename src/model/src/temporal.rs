@@ -1,4 +1,4 @@
-//! Dates and times as the integers they are kept as, and their ISO 8601 text.
+//! Converts dates and times between their stored integers and ISO 8601 strings.
 //!
 //! The calendar is the proleptic Gregorian one; years go from 1 to 9999.
 
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 pub const MICROS_PER_SECOND: i64 = 1_000_000;
 pub const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
-/// The days that there are, since 1970-01-01.
+/// The range of valid dates, in days since 1970-01-01.
 pub const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
 
 /// Days since 1970-01-01 of a calendar date (Howard Hinnant's algorithm, in eras of 400 years).
@@ -39,7 +39,7 @@ pub fn format_date(days: i64) -> String {
     date + era
 }
 
-/// A date, and ` BC` where it lies before the year 1, which computations may lead to.
+/// Formats a date, and returns the suffix ` BC` if it is before the year 1, as a computed date may be.
 fn date_and_era(days: i64) -> (String, &'static str) {
     let (year, month, day) = civil_from_days(days);
     let (year, era) = if year < 1 { (1 - year, " BC") } else { (year, "") };
@@ -63,8 +63,8 @@ pub fn format_timestamp(micros: i64, with_zone: bool) -> String {
     format!("{date} {}{zone}{era}", format_time(rest))
 }
 
-/// Reads `2013-01-31`, `2013-1-31`, `2013/1/31`, `2013.1.31` or `20130131` as days since 1970-01-01. A time behind it is
-/// left out.
+/// Parses `2013-01-31`, `2013-1-31`, `2013/1/31`, `2013.1.31` or `20130131` as days since 1970-01-01. A trailing time
+/// is ignored.
 pub fn parse_date(text: &str) -> Result<i64> {
     let bad = || Error::new(Code::WrongType, format!("\"{text}\" is not a date")).with_hint("write it as 2013-01-31");
     let (date, clock) = split_clock(text);
@@ -83,7 +83,7 @@ pub fn parse_date(text: &str) -> Result<i64> {
     Ok(days)
 }
 
-/// Year, month and day as they are written.
+/// Splits a date into year, month and day.
 fn date_parts(date: &str) -> Option<[&str; 3]> {
     let (year, rest) = date.split_at_checked(4)?;
     let (month, day) = match rest.chars().next()? {
@@ -93,7 +93,7 @@ fn date_parts(date: &str) -> Option<[&str; 3]> {
     Some([year, month, day])
 }
 
-/// Reads `5:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. An offset behind it is left out.
+/// Parses `5:00`, `05:00:00` or `05:00:00.123456` as microseconds since midnight. A trailing offset is ignored.
 pub fn parse_time(text: &str) -> Result<i64> {
     let micros = split_offset(text.trim()).and_then(|(clock, _)| micros_of(clock));
     micros.filter(|micros| *micros < MICROS_PER_DAY).ok_or_else(|| {
@@ -101,7 +101,7 @@ pub fn parse_time(text: &str) -> Result<i64> {
     })
 }
 
-/// What a clock shows, in microseconds: those of a day when more than six digits are rounded up to it.
+/// Parses a time of day as microseconds. Rounding a fraction of more than six digits can yield a full day.
 fn micros_of(clock: &str) -> Option<i64> {
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
     let mut fields = [0i64; 3];
@@ -129,7 +129,7 @@ pub fn parse_timestamp(text: &str) -> Result<i64> {
     parse_clock(text).and_then(|(clock, offset)| within_calendar(clock - offset, text))
 }
 
-/// Reads the same as microseconds since 1970-01-01 by the clock that it shows, wherever that stands.
+/// Like `parse_timestamp`, but ignores the UTC offset.
 pub fn parse_local_timestamp(text: &str) -> Result<i64> {
     parse_clock(text).and_then(|(clock, _)| within_calendar(clock, text))
 }
@@ -156,15 +156,15 @@ pub fn read_datetime(payload: &[u8]) -> Result<i64> {
     within_calendar(i64::from_le_bytes(*seconds).saturating_mul(MICROS_PER_SECOND).saturating_add(fraction), "datetime")
 }
 
-/// An offset, or rounding, may lead out of the years that can be written again.
+/// Checks the year range, which an offset or rounding may have exceeded.
 fn within_calendar(micros: i64, text: &str) -> Result<i64> {
     if DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)) {
         return Ok(micros);
     }
-    Err(Error::new(Code::ValueOutOfRange, format!("\"{text}\" does not lie in the years 1 to 9999")))
+    Err(Error::new(Code::ValueOutOfRange, format!("\"{text}\" is outside the years 1 to 9999")))
 }
 
-/// What a date and a clock show, and by how much the clock is ahead of UTC.
+/// Parses a timestamp into its local time and its UTC offset, both in microseconds.
 fn parse_clock(text: &str) -> Result<(i64, i64)> {
     let bad = || {
         Error::new(Code::WrongType, format!("\"{text}\" is not a timestamp"))
@@ -178,13 +178,13 @@ fn parse_clock(text: &str) -> Result<(i64, i64)> {
     Ok((midnight + micros, offset_minutes * 60 * MICROS_PER_SECOND))
 }
 
-/// Splits `2013-01-31 05:00` into the date and what is behind it.
+/// Splits `2013-01-31 05:00` into the date and the time.
 fn split_clock(text: &str) -> (&str, Option<&str>) {
     let trimmed = text.trim();
     trimmed.split_once(['T', 't', ' ']).map_or((trimmed, None), |(date, clock)| (date, Some(clock)))
 }
 
-/// Splits `05:00:00+02:30` into the clock and the offset in minutes.
+/// Splits `05:00:00+02:30` into the time and the offset in minutes.
 fn split_offset(clock: &str) -> Option<(&str, i64)> {
     if let Some(clock) = clock.strip_suffix(['Z', 'z']) {
         return Some((clock.trim_end(), 0));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn known_instants() {
+    fn known_dates_and_times_are_parsed_and_formatted() {
         assert_eq!(parse_date("1970-01-01").unwrap(), 0);
         assert_eq!(parse_date("2013-12-31").unwrap(), 16_070);
         assert_eq!(parse_timestamp("1970-1-2 0:0:3").unwrap(), MICROS_PER_DAY + 3_000_000);

@@ -1,16 +1,17 @@
-//! Texts as values of a type: in literals and parameters beside a typed value, in CAST, and in columns that take text.
+//! Converts between strings and typed values: for literals and parameters used with a typed value, for CAST, and for
+//! assignment to columns.
 
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
 use crate::types::ColumnType;
 use crate::value::Value;
 
-/// Characters of a text that an error message quotes.
+/// The maximum number of characters that an error message quotes.
 const SHOWN_MAX: usize = 60;
 
-/// Reads a text as a value of type `ty`, as PostgreSQL reads a quoted literal of that type.
+/// Parses a string as a value of type `ty`, as PostgreSQL parses a quoted literal of that type.
 ///
-/// Errors: `WrongType` when the text does not spell such a value, `ValueOutOfRange` when the value does not fit the type.
+/// Errors: `WrongType` if the string is not such a value, `ValueOutOfRange` if the value does not fit the type.
 pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
     use ColumnType as T;
     let trimmed = text.trim();
@@ -25,8 +26,8 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
     }
 }
 
-/// A value as a statement puts it into a column of type `ty`: a text for a number or a boolean is read as one, and a text
-/// column takes the text of other values, where other ways into the column refuse them.
+/// Applies SQL's assignment cast to a column of type `ty`: a string is parsed as a number or a boolean, and a string
+/// column accepts other values as strings. Writes that do not go through SQL refuse both.
 ///
 /// Errors: those of `read` and of `Value::coerce`.
 pub fn assigned(value: Value, ty: ColumnType) -> Result<Value> {
@@ -37,12 +38,12 @@ pub fn assigned(value: Value, ty: ColumnType) -> Result<Value> {
     }
 }
 
-/// Whether columns of the type hold texts as they are.
+/// Whether the type is TEXT, VARCHAR or CHAR.
 pub fn is_text(ty: ColumnType) -> bool {
     matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Char { .. })
 }
 
-/// Whether the value is written alike everywhere. A double is not.
+/// Whether the value has a single canonical string form. A double does not.
 fn has_one_text(value: &Value) -> bool {
     use Value as V;
     matches!(
@@ -58,12 +59,12 @@ fn has_one_text(value: &Value) -> bool {
     )
 }
 
-/// Whether only statements read texts as values of the type.
+/// Whether strings are parsed as this type only in SQL statements, and not by `Value::coerce`.
 pub fn is_read_in_statements(ty: ColumnType) -> bool {
     ty.is_integer() || matches!(ty, ColumnType::Real | ColumnType::Double | ColumnType::Boolean)
 }
 
-/// The error of a text that spells no value of the type.
+/// Returns the error for a string that is not a valid value of the type.
 pub fn unreadable(text: &str, ty: ColumnType) -> Error {
     let shown: String = text.chars().take(SHOWN_MAX).collect();
     Error::new(Code::WrongType, format!("\"{shown}\" is not a value of type {ty}"))
@@ -89,11 +90,11 @@ fn double(text: &str, ty: ColumnType) -> Result<Value> {
     if value.is_infinite() && !says_infinity {
         return Err(Error::new(Code::ValueOutOfRange, format!("{trimmed} does not fit {ty}")));
     }
-    // There is one zero: without its sign.
+    // Adding 0.0 turns -0.0 into 0.0.
     Value::Double(value + 0.0).coerce(ty)
 }
 
-/// PostgreSQL's words, each of which may be cut short.
+/// Parses PostgreSQL's boolean words, which may be abbreviated.
 fn boolean(text: &str) -> Option<bool> {
     let word = text.to_ascii_lowercase();
     let is = |whole: &str, least: usize| word.len() >= least && whole.starts_with(&word);
@@ -104,19 +105,19 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// The bytes that a text stands for: those of `escaped_bytes`, or its own if its backslashes are no escapes (`C:\temp`).
+/// Decodes a string with `escaped_bytes`, or takes it literally if its backslashes are not escapes (`C:\temp`).
 ///
-/// Errors: `WrongType` for `\x` and an odd number of hexadecimal digits, which is more likely cut off than meant as it is.
+/// Errors: `WrongType` for `\x` with an odd number of hexadecimal digits, which is more likely truncated than literal.
 pub(crate) fn bytes(text: &str) -> Result<Vec<u8>> {
     let is_hexadecimal =
         || text.strip_prefix("\\x").is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
     escaped_bytes(text).or_else(|error| if is_hexadecimal() { Err(error) } else { Ok(text.into()) })
 }
 
-/// Reads `\x` and pairs of hexadecimal digits as those bytes, any other text as its own, in which `\000` is a byte in octal
-/// digits and `\\` a backslash.
+/// Decodes PostgreSQL's bytea formats: `\x` followed by pairs of hexadecimal digits, or a string in which `\000` is an
+/// octal byte and `\\` a backslash.
 ///
-/// Errors: `WrongType` for a backslash with anything else behind it.
+/// Errors: `WrongType` for any other backslash sequence.
 pub fn escaped_bytes(text: &str) -> Result<Vec<u8>> {
     let Some(digits) = text.strip_prefix("\\x") else {
         return escaped(text.as_bytes()).ok_or_else(|| unreadable(text, ColumnType::Varbinary));
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_their_type_keeps_them() {
+    fn numbers_are_parsed_and_coerced_to_their_type() {
         let money = ColumnType::Decimal { precision: 6, scale: 2 };
         let decimal = |text: &str| Ok(Value::Decimal(text.parse().unwrap()));
         assert_eq!(read_as(" 19.999 ", money), decimal("20.00"));
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_have_postgresql_s_words() {
+    fn booleans_are_parsed_as_in_postgresql() {
         for (word, value) in [("t", true), ("YES", true), (" on ", true), ("1", true), ("f", false), ("of", false)] {
             assert_eq!(read_as(word, ColumnType::Boolean), Ok(Value::Boolean(value)), "{word}");
         }

@@ -1,10 +1,10 @@
-//! SQL column types and how each is kept in a box space.
+//! SQL column types and how each is stored in a box space.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// Digits that a DECIMAL can have at most, in Tarantool and in the query engine.
+/// The maximum number of digits in a DECIMAL, in Tarantool and in DataFusion.
 pub const DECIMAL_PRECISION_MAX: u8 = 38;
 
 /// The type of a column, as declared.
@@ -17,9 +17,9 @@ pub enum ColumnType {
     Integer,
     /// 64 bits, signed.
     BigInt,
-    /// 0 to 2^63-1: Tarantool's `unsigned`, for tables made from Lua.
+    /// 0 to 2^63-1: Tarantool's `unsigned`, for tables created from Lua.
     Unsigned,
-    /// 32-bit IEEE 754, kept as Tarantool's double.
+    /// 32-bit IEEE 754, stored as Tarantool's double.
     Real,
     Double,
     Decimal {
@@ -37,20 +37,20 @@ pub enum ColumnType {
     Text,
     Varbinary,
     Uuid,
-    /// Days since 1970-01-01, kept as an integer.
+    /// Days since 1970-01-01, stored as an integer.
     Date,
-    /// Microseconds since midnight, kept as an integer.
+    /// Microseconds since midnight, stored as an integer.
     Time,
-    /// Microseconds since 1970-01-01 00:00 without a time zone, kept as an integer.
+    /// Microseconds since 1970-01-01 00:00 without a time zone, stored as an integer.
     Timestamp,
-    /// Microseconds since 1970-01-01 00:00 UTC, kept as an integer.
+    /// Microseconds since 1970-01-01 00:00 UTC, stored as an integer.
     TimestampTz,
     /// JSON text, checked when written.
     Json,
 }
 
 impl ColumnType {
-    /// The least and the greatest integer of the type; those of BIGINT for others.
+    /// Returns the minimum and maximum of SMALLINT or INTEGER, and those of BIGINT for any other type.
     pub fn integer_range(self) -> (i64, i64) {
         match self {
             ColumnType::SmallInt => (i16::MIN.into(), i16::MAX.into()),
@@ -59,7 +59,7 @@ impl ColumnType {
         }
     }
 
-    /// Whether the other type holds all values of this one, means the same by them, and stores them alike.
+    /// Whether the other type holds all values of this one, with the same meaning and stored form.
     pub fn widens_to(self, other: ColumnType) -> bool {
         use ColumnType::*;
         match (self, other) {
@@ -99,7 +99,7 @@ impl ColumnType {
         match self {
             Boolean => Some(0),
             SmallInt | Integer | BigInt | Unsigned | Decimal { .. } => Some(1),
-            // A double that is no integer is not equal to the decimal of the same digits.
+            // A non-integer double is not equal to the decimal with the same digits.
             Real | Double => Some(2),
             Varchar { .. } | Text => Some(3),
             // Equal under padding, but not byte for byte.
@@ -114,7 +114,7 @@ impl ColumnType {
         }
     }
 
-    /// The numbers that an integer type holds; those of 64 bits for any other type.
+    /// Returns the range of an integer type, and that of `i64` for any other type.
     pub fn integers(self) -> RangeInclusive<i64> {
         match self {
             Self::SmallInt => i16::MIN.into()..=i16::MAX.into(),
@@ -128,8 +128,7 @@ impl ColumnType {
         matches!(self, Self::SmallInt | Self::Integer | Self::BigInt | Self::Unsigned)
     }
 
-    /// Reads a type by the name that Lua users and Tarantool give it, or the plain SQL name. Types with lengths are the
-    /// parser's affair.
+    /// Parses a type's Tarantool name or plain SQL name. Types with lengths are left to the SQL parser.
     pub fn from_name(name: &str) -> Option<ColumnType> {
         use ColumnType::*;
         Some(match name.to_ascii_lowercase().as_str() {

@@ -39,7 +39,7 @@ impl Value {
         matches!(self, Value::Null)
     }
 
-    /// What the value is, for messages.
+    /// Returns the name of the value's type, for messages.
     pub fn kind(&self) -> &'static str {
         match self {
             Value::Null => "null",
@@ -58,8 +58,8 @@ impl Value {
         }
     }
 
-    /// The value as a column of type `ty` keeps it: range and length checked, text parsed where the type has a text
-    /// form, decimals rounded to their scale, CHAR padded. Null passes: whether it may be is the table's affair.
+    /// Converts the value for a column of type `ty`: checks range and length, parses strings for types that have a
+    /// string form, rounds decimals and pads CHAR. NULL passes; the table checks nullability.
     ///
     /// Errors: `WrongType` when no implicit conversion exists, `ValueOutOfRange` when it does not fit.
     pub fn coerce(self, ty: ColumnType) -> Result<Value> {
@@ -74,7 +74,7 @@ impl Value {
             }
             (T::Real, v) => match v.to_double(ty)? {
                 d if d.is_finite() && (d as f32).is_infinite() => return Err(out_of_range(&d)),
-                // There is one zero: without its sign.
+                // Adding 0.0 turns -0.0 into 0.0.
                 d => Value::Double(f64::from(d as f32) + 0.0),
             },
             (T::Double, v) => Value::Double(v.to_double(ty)? + 0.0),
@@ -117,8 +117,7 @@ impl Value {
         if kept.is_on_calendar() { Ok(kept) } else { Err(out_of_range(&kept)) }
     }
 
-    /// Whether a date or a timestamp is of a year that can be written, and a time within a day. Other values always
-    /// are.
+    /// Whether a date or a timestamp is in the years 1 to 9999, and a time is within a day. True for other values.
     pub fn is_on_calendar(&self) -> bool {
         match self {
             Value::Date(days) => temporal::DAYS.contains(days),
@@ -162,7 +161,7 @@ impl Value {
         match self {
             Value::Integer(i) => Ok(Decimal::from(*i)),
             Value::Decimal(d) => Ok(*d),
-            // The shortest text that reads back as this double is what its writer meant.
+            // Interpret the double as its shortest round-trip string, which is what the user wrote.
             Value::Double(d) => {
                 d.to_string().parse().map_err(|_| Error::new(Code::ValueOutOfRange, format!("{d} does not fit {ty}")))
             }
@@ -177,7 +176,7 @@ impl Value {
             Value::Date(i) | Value::Time(i) | Value::Timestamp(i) | Value::TimestampTz(i) => {
                 msgpack::write_int(out, *i)
             }
-            // There is one NaN: SQL would sort one with a sign, as Lua's 0/0 has it, before all numbers.
+            // Normalise NaN: SQL would sort a negative one, such as Lua's 0/0, before all numbers.
             Value::Double(d) if d.is_nan() => msgpack::write_double(out, f64::NAN),
             other => other.write_shown(out),
         }
@@ -208,7 +207,7 @@ impl Value {
         }
     }
 
-    /// Appends the value as a part of a result for a client: as `write_shown`, but see `Decimal::write_result`.
+    /// Appends the value as a part of a result for a client: as `write_external`, but see `Decimal::write_result`.
     pub fn write_result(&self, out: &mut Vec<u8>) {
         match self {
             Value::Decimal(decimal) => decimal.write_result(out),
@@ -220,7 +219,7 @@ impl Value {
         }
     }
 
-    /// Reads a value whose type is not known, as a parameter arrives.
+    /// Reads a value of unknown type, such as a parameter.
     ///
     /// Errors: `Argument` for maps, foreign extensions and broken bytes.
     pub fn read(reader: &mut Reader<'_>) -> Result<Value> {
@@ -244,7 +243,7 @@ pub const UUID_EXT_TYPE: i8 = 2;
 
 fn fit_text(mut text: String, length: u32, ty: ColumnType) -> Result<String> {
     let Some((cut, _)) = text.char_indices().nth(length as usize) else { return Ok(text) };
-    // The standard lets spaces past the end be dropped.
+    // The SQL standard allows dropping excess trailing spaces.
     if text[cut..].bytes().all(|b| b == b' ') {
         text.truncate(cut);
         return Ok(text);
@@ -304,7 +303,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// Writes text in SQL quotes, cut where it would swamp a message.
+/// Writes a string in SQL quotes, truncated so that it does not swamp a message.
 fn write_quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     const CHARS_MAX: usize = 60;
     let cut = text.char_indices().nth(CHARS_MAX).map_or(text.len(), |(at, _)| at);
@@ -332,7 +331,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_survive_messagepack(values in proptest::collection::vec(any_value(), 0..8)) {
+        fn values_round_trip_through_messagepack(values in proptest::collection::vec(any_value(), 0..8)) {
             let mut bytes = Vec::new();
             Value::Array(values.clone()).write_stored(&mut bytes);
             let mut reader = Reader::new(&bytes);
@@ -366,7 +365,7 @@ mod tests {
         assert_eq!(coerce(Value::Text("much".into()), money), Err(Code::WrongType));
         assert_eq!(coerce(Value::Text("\\x00ff".into()), ColumnType::Varbinary), Ok(Value::Bytes(vec![0, 255])));
         assert_eq!(coerce(Value::Null, money), Ok(Value::Null));
-        // Rounded up, or shown in UTC, it is of a year that can not be written.
+        // After rounding or conversion to UTC these are outside the years 1 to 9999.
         for text in ["9999-12-31 23:59:59.9999999", "9999-12-31 23:00-05", "0001-01-01 00:00+01"] {
             assert_eq!(coerce(Value::Text(text.into()), ColumnType::TimestampTz), Err(Code::ValueOutOfRange), "{text}");
         }

@@ -1,34 +1,30 @@
-//! What a master waits for before it answers a write: the members in sync, and the followers that will be added to them.
+//! Tracks which replicas must acknowledge a write before the master confirms it: the in-sync members, and the followers
+//! that are about to be added to them. A position is a number of rows that this master wrote.
 //!
-//! The catalog and the followers' positions come in, in rows of this master's own; out goes up to where its writes are
-//! acknowledged, and who keeps them from it.
-//!
-//! ```text
-//! take_over     the catalog: i1 is the master, i1 and i2 are in sync
-//! write         row 7 is in the log of i1; its client waits
-//! acknowledged  6, the position of i2
-//! promise i3    it has all rows up to 7: from now on writes wait for i3 too, and i1 reports it as in step
-//! acknowledged  7, when both have it: the client is answered
-//! stuck         i3, when it has not acknowledged row 7 for too long: the governor removes it from the in-sync set
-//! ```
+//! 1. The catalog says that i1 is the master and that i1 and i2 are in sync (`update`).
+//! 2. i1 writes row 7 to its log, and the client waits. i2 is at 6, so `acknowledged` returns 6.
+//! 3. i3 catches up to row 7 (`promise`). From now on writes wait for i3 too, and i1 reports it as caught up.
+//! 4. When both have row 7, `acknowledged` returns 7 and the client gets its response.
+//! 5. If i3 fails to acknowledge a row for too long, `stuck` returns it and the governor removes it from the in-sync
+//!    set.
 
 use crate::{Follower, Promises, Vclock};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the catalog says of an instance's replicaset.
+/// The catalog's state of an instance's replicaset.
 #[derive(Clone, Debug)]
 pub struct Standing<'a, N> {
     pub me: &'a N,
     pub master: Option<&'a N>,
     pub master_term: u64,
     pub in_sync: &'a BTreeSet<N>,
-    /// How many members have to be in sync for a write to be taken.
+    /// The minimum number of in-sync members for accepting a write.
     pub min_in_sync: usize,
-    /// How many rows of this instance all members in sync had when the present master took over.
+    /// The number of this instance's rows that all in-sync members had when the current master took over.
     pub shared: u64,
 }
 
-/// Acknowledgements of one instance's writes. `N` names members.
+/// Acknowledgements of one instance's writes. `N` is the type of a member's name.
 #[derive(Clone, Debug)]
 pub struct Acks<N> {
     /// The members to wait for, with their numbers in the replicaset.
@@ -36,11 +32,12 @@ pub struct Acks<N> {
     promised: Promises<N>,
     is_deposed: bool,
     shared: u64,
-    /// How many members are in sync, and how many have to be.
+    /// The actual and the minimum number of in-sync members.
     in_sync: (usize, usize),
-    /// The term that this instance was the master of last.
+    /// The last term in which this instance was the master.
     led: u64,
-    /// What had been written when that was looked at last, and when; it is looked at again once all have it.
+    /// A sample of this instance's position, and its time. The next sample is taken once all members have reached this
+    /// one.
     looked: (u64, u64),
 }
 
@@ -59,38 +56,38 @@ impl<N> Default for Acks<N> {
 }
 
 impl<N: Ord + Clone> Acks<N> {
-    /// Takes over what the catalog says. `holds` tells whether a follower is online with a record of this version, `number`
-    /// its number; `written` is how many rows this instance has written by now.
+    /// Updates the members to wait for from the catalog. `is_current` checks that a follower is online and that its
+    /// record has the given version; `number` returns its member number; `written` is this instance's position.
     pub fn take_over(
         &mut self,
-        standing: &Standing<'_, N>,
-        holds: impl Fn(&N, u64) -> bool,
+        view: &Standing<'_, N>,
+        is_current: impl Fn(&N, u64) -> bool,
         number: impl Fn(&N) -> u32,
         (written, now): (u64, u64),
     ) {
-        self.in_sync = (standing.in_sync.len(), standing.min_in_sync);
-        let is_master = standing.master == Some(standing.me);
-        // While a term has no master, members that still follow this one acknowledge what they have, and keep it: whoever
-        // becomes master is one of them.
-        self.is_deposed = !is_master && standing.master.is_some();
+        self.in_sync = (view.in_sync.len(), view.min_in_sync);
+        let is_master = view.master == Some(view.me);
+        // While a term has no master, members that still follow this instance may acknowledge its rows. Those rows
+        // survive, because the next master is one of these members.
+        self.is_deposed = !is_master && view.master.is_some();
         if !is_master {
             self.promised.clear();
-        } else if self.led != standing.master_term {
-            self.led = standing.master_term;
-            // Its followers have had no time yet to acknowledge anything.
+        } else if self.led != view.master_term {
+            self.led = view.master_term;
+            // Restart the timer: the followers have had no time to acknowledge anything yet.
             self.looked = (written, now);
         }
         if self.is_deposed {
-            self.shared = standing.shared;
+            self.shared = view.shared;
         }
-        self.promised.retain(|name, version| !standing.in_sync.contains(name) && holds(name, version));
-        let members = standing.in_sync.iter().chain(self.promised.names()).filter(|name| *name != standing.me);
+        self.promised.retain(|name, version| !view.in_sync.contains(name) && is_current(name, version));
+        let members = view.in_sync.iter().chain(self.promised.names()).filter(|name| *name != view.me);
         self.required = members.map(|name| (name.clone(), number(name))).collect();
     }
 
-    /// Which of these followers can be added to the members in sync, with the versions of their records: from now on no write
-    /// is acknowledged without them, they have all that was written before, and no rows that this instance lacks.
-    /// It has the number `me` and the rows of `clock`.
+    /// Returns the followers that can be added to the in-sync set, with the versions of their records. From now on
+    /// every write waits for them; they have all earlier writes, and no rows that this instance lacks. `me` and `clock`
+    /// are this instance's member number and vector clock.
     pub fn promise(
         &mut self,
         followers: &[Follower<N>],
@@ -99,7 +96,7 @@ impl<N: Ord + Clone> Acks<N> {
     ) -> BTreeMap<N, u64> {
         self.promised.give(followers, me, clock, |name| self.required.contains_key(name));
         self.required.extend(self.promised.names().map(|name| (name.clone(), 0)));
-        // One that has just joined may have got its number since.
+        // A member that has just joined may have been assigned its number since the last call.
         self.required.iter_mut().for_each(|(name, known)| *known = number(name));
         let keeps_up = |follower: &&Follower<N>| {
             let position = follower.position(me, clock).filter(|_| self.required.contains_key(&follower.name));
@@ -108,44 +105,44 @@ impl<N: Ord + Clone> Acks<N> {
         followers.iter().filter(keeps_up).map(|follower| (follower.name.clone(), follower.version)).collect()
     }
 
-    /// Whether another instance is the master: it decides what is kept.
+    /// Whether another instance is the master, and so decides which rows survive.
     pub fn is_deposed(&self) -> bool {
         self.is_deposed
     }
 
-    /// As a deposed master: whether all members in sync had this many of its rows.
+    /// For a deposed master: whether all in-sync members had its rows up to `target`.
     pub fn is_shared(&self, target: u64) -> bool {
         target <= self.shared
     }
 
-    /// Whether nobody else has to have a write.
+    /// Whether writes need no acknowledgement from another member.
     pub fn is_alone(&self) -> bool {
         self.required.is_empty()
     }
 
-    /// How many rows of this instance all members have that are waited for.
+    /// Returns the position that all required members have reached.
     pub fn acknowledged(&self, position: impl Fn(&N, u32) -> u64) -> u64 {
         self.required.iter().map(|(name, number)| position(name, *number)).min().unwrap_or(u64::MAX)
     }
 
-    /// How many members are in sync, and how many have to be for a write to be taken.
+    /// Returns the actual and the minimum number of in-sync members.
     pub fn in_sync(&self) -> (usize, usize) {
         self.in_sync
     }
 
-    /// Whether the members in sync are enough to answer a write; what is read is as safe as it can be.
+    /// Whether enough members are in sync to confirm a request. Reads need no minimum.
     pub fn are_enough(&self, is_write: bool) -> bool {
         !is_write || self.in_sync.0 >= self.in_sync.1
     }
 
-    /// The members that lack some of this many rows.
+    /// Returns the required members that have not reached `target`.
     pub fn missing(&self, target: u64, position: impl Fn(&N, u32) -> u64) -> BTreeSet<N> {
         let lacks = |(name, number): &(&N, &u32)| position(name, **number) < target;
         self.required.iter().filter(lacks).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The members that have not acknowledged for `after` what this instance had written, whether or not a client waits for it.
-    /// `oldest` is what the client that waits longest waits for, and since when.
+    /// Returns the members that have left a write unacknowledged for the duration `after`, whether or not a client
+    /// waits for it. `oldest` is the target position and the start time of the longest-waiting client.
     pub fn stuck(
         &mut self,
         oldest: Option<(u64, u64)>,
@@ -181,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_wait_for_the_members_in_sync_and_for_those_that_were_promised_it() {
+    fn writes_wait_for_in_sync_members_and_promised_followers() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME, "i2"]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
         assert_eq!(acks.acknowledged(|_, _| 7), 7);
@@ -208,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_members_in_sync_answer_reads_only() {
+    fn only_reads_are_confirmed_with_too_few_in_sync_members() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
         assert!(acks.is_alone() && acks.are_enough(false) && !acks.are_enough(true));

@@ -1,16 +1,17 @@
-//! A vector clock of the host: how many rows of each member somebody has.
+//! Tarantool's vector clock: the number of rows that an instance has from each member of its replicaset.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Rows by the number of the member that wrote them. Rows of local spaces (number 0) are nobody else's and do not count.
+/// Row counts by the number of the member that wrote the rows. Rows of local spaces (number 0) are not replicated and
+/// are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Vclock(BTreeMap<u32, u64>);
 
 impl Vclock {
-    /// How many rows of this member there are.
+    /// Returns the number of rows written by this member.
     pub fn get(&self, number: u32) -> u64 {
         self.0.get(&number).copied().unwrap_or(0)
     }
@@ -21,17 +22,18 @@ impl Vclock {
         }
     }
 
-    /// All rows. Of members that follow one master, who has more rows has all that the other has.
+    /// Returns the sum of all components. Among followers of one master, the one with the larger sum has all rows of
+    /// the other.
     pub fn total(&self) -> u64 {
         self.0.values().fold(0, |sum, rows| sum.saturating_add(*rows))
     }
 
-    /// Whether all rows of `other` are among these.
+    /// Whether this clock includes all rows of `other`.
     pub fn covers(&self, other: &Vclock) -> bool {
         other.iter().all(|(number, rows)| rows <= self.get(number))
     }
 
-    /// The rows that are in both.
+    /// Returns the component-wise minimum: the rows that both clocks include.
     pub fn shared(&self, other: &Vclock) -> Vclock {
         self.iter().map(|(number, rows)| (number, rows.min(other.get(number)))).collect()
     }

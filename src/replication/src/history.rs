@@ -1,30 +1,32 @@
-//! What each change of master kept, and who has rows that it did not keep.
+//! The history of a replicaset's master changes, used to detect diverged replicas.
 //!
-//! A new master begins with the rows that it has; rows that only others have are not in the replicaset's history, and
-//! whoever has one has a divergent tail: pulled from it, the tail would come back over newer writes, and what follows the
-//! tail in its own log is not what it seems. So every term has a cut: the new master's clock when its term began.
+//! Each master term has a *switch point*: the new master's vector clock when the term began. An instance with rows past
+//! a switch point has diverged. If others replicated those rows, they would overwrite newer writes.
 //!
-//! An instance remembers the last term whose master it has followed or been: its rows are a part of that term's history.
-//! What has to be looked at are the cuts of later terms. The number of a member may be given to another one when it has
-//! left, so a row's number alone says little about who wrote it; the order of terms says enough. The one number that a
-//! cut says nothing about is its own master's, who goes on writing; unless that master led the term before too, and writes
-//! under the numbers of rows that its log may have lost. Who pulled some of the new ones before it heard of the term is taken
-//! to have a tail as well.
+//! 1. Member 1 is the master in term 1. It writes row 101, which reaches only member 2 and is never acknowledged.
+//! 2. Members 1 and 2 are cut off. Member 3 becomes the master of term 2, with the switch point `{1:100}`.
+//! 3. Member 2 returns. It last followed term 1, so its clock `{1:101}` is compared with the switch points of all later
+//!    terms. It is past that of term 2, so it discards its data and rejoins.
+//!
+//! Member numbers are reused, so a number alone does not identify a row's author; the order of terms does. The new
+//! master's own component is not compared, because that master keeps writing. The exception is a master that also led
+//! the previous term: it may have lost the end of its log and reused those row numbers. A follower that received some
+//! of the new rows before it learned of the new term then counts as diverged too.
 
 use crate::clock::Vclock;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Cuts that are remembered. Who has missed more changes of master than that is taken to have a tail.
+/// The number of switch points that are kept. An instance that missed more master changes counts as diverged.
 pub const CUTS_MAX: usize = 64;
 
-/// With what a master begins: its number, and the rows that it has.
+/// A member's number and vector clock; in a switch point, those of the new master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     pub number: u32,
     pub clock: Vclock,
-    /// The rows among them that all members in sync are known to have: they count as acknowledged, though the old master may
-    /// not have heard of it before its followers turned away.
+    /// The rows that all in-sync members are known to have. They count as acknowledged, even if the old master lost its
+    /// followers before it received the acknowledgement.
     #[serde(default)]
     pub shared: Vclock,
 }
@@ -35,12 +37,12 @@ impl Kept {
     }
 }
 
-/// The beginning of a term.
+/// The position at which a master term began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
     pub term: u64,
     pub kept: Kept,
-    /// The master is that of the term before, in another life of its process, which may have lost the end of its log.
+    /// Whether the master also led the previous term. It has restarted since, and may have lost the end of its log.
     #[serde(default)]
     pub is_same: bool,
 }
@@ -49,21 +51,21 @@ pub struct Cut {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     cuts: Vec<Cut>,
-    /// The last term whose cut was forgotten; 0 while none was.
+    /// The last term whose switch point was dropped; 0 if none was.
     forgotten: u64,
 }
 
-/// Why somebody's rows are not a part of the history.
+/// The reason why an instance's rows are not part of the replicaset's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stray {
-    /// It has more rows of a member than a later term kept.
+    /// The instance has more rows of a member than the switch point of a later term.
     Tail { term: u64, number: u32, has: u64, kept: u64 },
-    /// Too many terms have begun since it last followed a master.
+    /// Too many terms have begun since the instance last followed a master.
     TooOld { seen: u64 },
 }
 
 impl History {
-    /// A term begins with these rows; `is_same`: under the master of the term before.
+    /// Records the switch point of a new term. `is_same` means that the master also led the previous term.
     pub fn begin(&mut self, term: u64, kept: Kept, is_same: bool) {
         self.cuts.push(Cut { term, kept, is_same });
         if self.cuts.len() > CUTS_MAX {
@@ -71,17 +73,18 @@ impl History {
         }
     }
 
-    /// The last change of master that is known.
+    /// Returns the latest switch point.
     pub fn last(&self) -> Option<&Cut> {
         self.cuts.last()
     }
 
-    /// Whether cuts are to be looked at for somebody who last followed the master of term `seen`.
+    /// Whether there is a switch point after term `seen`.
     pub fn is_past(&self, seen: u64) -> bool {
         self.last().is_some_and(|cut| cut.term > seen)
     }
 
-    /// What keeps rows from being a part of the history, when they were one of term `seen`.
+    /// Checks the clock of an instance that last followed the master of term `seen`. Returns None if it has not
+    /// diverged.
     pub fn stray(&self, seen: u64, clock: &Vclock) -> Option<Stray> {
         if seen < self.forgotten {
             return Some(Stray::TooOld { seen });
@@ -95,8 +98,8 @@ impl History {
         })
     }
 
-    /// Rows that a member wrote when it already followed the master of term `seen`. Tarantool lets a transaction commit that
-    /// began before the instance became read-only, and that of an index build can take minutes.
+    /// Detects rows that a member wrote when it was already following the master of term `seen`. Tarantool commits a
+    /// transaction that began before the instance became read-only, and an index build can take minutes.
     pub fn late(&self, seen: u64, member: &Kept) -> Option<Stray> {
         let cut = self.last().filter(|cut| cut.term == seen && cut.kept.number != member.number)?;
         let (has, kept) = (member.clock.get(member.number), cut.kept.clock.get(member.number));
@@ -120,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_replica_s_own_rows_behind_the_last_cut_are_late() {
+    fn only_own_rows_of_a_replica_past_the_last_switch_point_are_late_writes() {
         let rows = |number, first, second| Kept::new(number, [(1, first), (2, second)].into_iter().collect());
         let mut history = History::default();
         history.begin(2, rows(2, 7, 0), false);

@@ -1,39 +1,42 @@
-//! Leases of masters: how long one may serve without hearing from the leader, and how the leader knows when that is over.
+//! Master leases: how long a master may serve without contact with the Raft leader, and how the leader knows that a
+//! lease has expired. Only durations are compared, never the clocks of two machines. With a lease of 100:
 //!
-//! An instance stamps each answer to the leader with its own clock. When a majority has confirmed, in a round begun after
-//! the leader heard the answer, that it still leads, the leader sends the stamp back: that grants a lease which ends a
-//! fixed time after the stamp. So no clock is compared with another one, only lengths of time are:
+//! 1. The master responds to the leader's ping with a timestamp from its own clock, 1000.
+//! 2. The leader receives the response at 50 on its own clock.
+//! 3. The leader starts a confirmation round at 55, and a majority confirms that it is still the leader.
+//! 4. The leader sends the timestamp back. This grants a lease until 1100 on the master's clock.
+//! 5. The master is cut off. The timestamp was taken before the leader received it, so the lease ends by 150 on the
+//!    leader's clock. The leader adds 5% for clock drift, and may appoint another master at 155.
 //!
-//! - A lease of this leader ends, on its own clock, at the latest that time after it *heard* the answer.
-//! - A lease of an earlier leader ends at the latest that time after this one was elected: some voter confirmed the round
-//!   before it voted for this leader, and the stamp is older than the round.
-//!
-//! Clocks that run at different speeds are allowed for by a twentieth.
+//! A lease granted by an earlier leader ends at most one lease duration after the current leader was elected: some
+//! voter confirmed the earlier leader's round before it voted for this one, and the timestamp is older than that round.
 
-/// The part of a lease by which the leader waits longer, for clocks of different speed.
+/// The leader waits an extra `1 / DRIFT` of the lease duration, to allow for clock drift.
 const DRIFT: u64 = 20;
 
-/// What the leader keeps about one instance. All times are nanoseconds of the leader's clock, stamps are the instance's.
+/// The leader's lease state for one instance. Times are nanoseconds on the leader's clock; stamps come from the
+/// instance's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grants {
-    /// A stamp that waits for a round, and when it was heard.
+    /// A stamp that awaits a confirmation round, and the time it was received.
     pending: Option<(u64, u64)>,
     /// The last stamp that may be sent back.
     stamp: u64,
-    /// When the answer with that stamp was heard.
-    heard: u64,
+    /// The time at which `stamp` was received.
+    received_at: u64,
 }
 
 impl Grants {
-    /// An answer with this stamp arrived. The one that waits longest goes on waiting, so that a round comes to it.
+    /// Records the stamp of a response. An older pending stamp is kept, so that newer ones cannot postpone its
+    /// confirmation forever.
     pub fn heard(&mut self, stamp: u64, now: u64) {
         self.pending.get_or_insert((stamp, now));
     }
 
-    /// A round that began at this time has confirmed that the leader leads.
+    /// Records that a round which began at `round_began` has confirmed the leadership.
     pub fn confirmed(&mut self, round_began: u64) {
         if let Some((stamp, heard)) = self.pending.filter(|(_, heard)| *heard <= round_began) {
-            (self.stamp, self.heard) = (stamp, heard);
+            (self.stamp, self.received_at) = (stamp, heard);
             self.pending = None;
         }
     }
@@ -43,15 +46,16 @@ impl Grants {
         self.stamp
     }
 
-    /// When no lease can hold any more that this leader, in office since then, or an earlier one has granted.
-    pub fn over_at(&self, in_office_since: u64, lease: u64) -> u64 {
-        // Also one that is granted a moment from now, on the answer that still waits.
-        let heard = self.pending.map_or(self.heard, |(_, heard)| heard);
-        heard.max(in_office_since).saturating_add(lease).saturating_add(lease / DRIFT)
+    /// Returns the time by which every lease granted by this leader (elected at `elected_at`) or an earlier one has
+    /// expired.
+    pub fn over_at(&self, elected_at: u64, lease: u64) -> u64 {
+        // Include the lease that the pending stamp is about to grant.
+        let heard = self.pending.map_or(self.received_at, |(_, heard)| heard);
+        heard.max(elected_at).saturating_add(lease).saturating_add(lease / DRIFT)
     }
 }
 
-/// When a lease ends that was granted by the return of this stamp, on the clock that the stamp is of.
+/// Returns the end of the lease granted for this stamp, on the instance's clock.
 pub fn end(stamp: u64, lease: u64) -> u64 {
     if stamp == 0 { 0 } else { stamp.saturating_add(lease) }
 }
@@ -66,7 +70,7 @@ mod tests {
         let mut grants = Grants::default();
         grants.heard(1_000, 50);
         grants.confirmed(49);
-        assert_eq!(grants.stamp(), 0, "the leader may have been deposed before it heard the answer");
+        assert_eq!(grants.stamp(), 0, "the leader may have been deposed before it received the response");
         grants.heard(1_010, 60);
         grants.confirmed(55);
         assert_eq!(grants.stamp(), 1_000);
@@ -79,16 +83,16 @@ mod tests {
     }
 
     proptest! {
-        /// Messages take any time and come in order or not at all, the clocks differ by any amount: when the leader says
-        /// that leases are over, the instance has none.
+        /// With any message delays and losses and any clock offset, the instance has no lease once the leader considers
+        /// all leases expired.
         #[test]
-        fn no_lease_outlives_what_the_leader_waits_for(
+        fn no_lease_outlives_the_expiry_that_the_leader_computes(
             ahead in 1u64..1_000_000,
             lease in 1u64..5_000,
             steps in proptest::collection::vec((0u8..4, 0u64..400), 1..200),
         ) {
             let (mut now, mut grants, mut lease_end) = (0u64, Grants::default(), 0u64);
-            // On the way: stamps to the leader, stamps back, and when the round under way began.
+            // In flight: stamps to the leader, stamps back, and the start time of the current round.
             let (mut answers, mut returns, mut round) = (vec![], vec![], None);
             for (kind, ms) in steps {
                 now += ms;

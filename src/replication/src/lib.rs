@@ -1,9 +1,8 @@
-//! The replication room: which rows a replicaset has kept over its changes of master, and who has others.
+//! The rules of replication within a replicaset: which replicas have diverged after a master change (`history`), how
+//! long a master may serve (`lease`), which replicas a write waits for (`acks`), and how a follower is added to the
+//! in-sync set (`promises`).
 //!
-//! Clocks come in: how many rows of each member somebody has. Out goes whether these rows are a part of the replicaset's
-//! history, or a tail that a change of master left behind; how long a master may serve (`lease`); and how a follower comes
-//! to be counted in (`promises`). Without I/O or a clock, so that the catalog can hold it, the governor can plan on it,
-//! and tests can drive it through any life of a replicaset.
+//! The crate does no I/O and reads no clock, so the catalog, the governor and the tests can all use it.
 
 mod acks;
 mod clock;

@@ -1,18 +1,21 @@
-//! How a follower comes to be counted in: the master waits for it before anybody else counts on it.
+//! Adds a follower to the in-sync set safely: the master starts waiting for it before anybody else relies on it.
 //!
-//! A follower that has what was written when it was last looked at is promised that no write is acknowledged without it
-//! from now on. What was written before the promise, it must reach: then it has everything that was ever acknowledged. A
-//! promise is about a follower as the catalog knew it then and ends when that changes, for it may have been away since.
+//! 1. The master is at row 100 and the follower at row 10. The master remembers 100 as the follower's target.
+//! 2. At a later check the follower has reached 100, and the master is at 160. The master makes a *promise*: from now
+//!    on it acknowledges no write without this follower.
+//! 3. The follower reaches 160. It now has every acknowledged write and can be added to the in-sync set.
+//!
+//! A promise ends when the follower's catalog record changes, because the follower may have been offline in between.
 
 use crate::Vclock;
 use std::collections::BTreeMap;
 
-/// What a follower that will be counted in was promised.
+/// The master's promise to wait for a follower that is not in sync yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Promise {
-    /// The version of its record then.
+    /// The version of the follower's catalog record at the time of the promise.
     version: u64,
-    /// How many rows the master had written before.
+    /// The master's position at the time of the promise.
     floor: u64,
 }
 
@@ -20,15 +23,15 @@ struct Promise {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower<N> {
     pub name: N,
-    /// The version of its record.
+    /// The version of its catalog record.
     pub version: u64,
     /// The rows that it is known to have.
     pub clock: Vclock,
 }
 
 impl<N> Follower<N> {
-    /// How many rows it has of the master with this number and clock. None while that number does not tell what it has: it
-    /// lacks rows of earlier masters, or has rows that the master has not.
+    /// Returns the number of rows that the follower has from the given master. None if that number is not enough to
+    /// describe the follower: it lacks rows of earlier masters, or has rows that the master lacks.
     pub(crate) fn position(&self, master: u32, clock: &Vclock) -> Option<u64> {
         let has_older_rows = clock.iter().all(|(number, rows)| number == master || self.clock.get(number) >= rows);
         (has_older_rows && clock.covers(&self.clock)).then(|| self.clock.get(master))
@@ -39,7 +42,7 @@ impl<N> Follower<N> {
 #[derive(Clone, Debug)]
 pub struct Promises<N> {
     given: BTreeMap<N, Promise>,
-    /// Followers that are not promised anything yet, with what was written when they were last looked at.
+    /// Followers without a promise yet, with the master's position at their last check.
     behind: BTreeMap<N, u64>,
 }
 
@@ -50,9 +53,9 @@ impl<N> Default for Promises<N> {
 }
 
 impl<N: Ord + Clone> Promises<N> {
-    /// Gives promises to the followers that have what was written when they were last looked at. One that is far behind,
-    /// or does not move, would hold up every write. `master` is the number of the instance that has `clock`; `is_required`
-    /// tells whether writes wait for somebody anyhow.
+    /// Gives a promise to each follower that has reached the master's position as of its previous check. A follower
+    /// that is far behind or stalled gets none, because it would block every write. `master` and `clock` are the
+    /// master's number and vector clock; `is_required` tells whether writes already wait for a member.
     pub fn give(&mut self, followers: &[Follower<N>], master: u32, clock: &Vclock, is_required: impl Fn(&N) -> bool) {
         let written = clock.get(master);
         self.behind.retain(|name, _| followers.iter().any(|follower| follower.name == *name));
@@ -68,13 +71,12 @@ impl<N: Ord + Clone> Promises<N> {
         }
     }
 
-    /// Whether a follower has all that was written before it was promised anything; nothing was promised to those that
-    /// are counted in already.
+    /// Whether a follower has all rows written before its promise. True for in-sync members, which have no promise.
     pub fn is_kept_up(&self, name: &N, position: u64) -> bool {
         position >= self.given.get(name).map_or(0, |promise| promise.floor)
     }
 
-    /// Ends the promises that do not hold any more: `holds` is asked with the version of the record that each is about.
+    /// Drops the promises for which `holds` returns false, given the follower's name and the promised record version.
     pub fn retain(&mut self, mut holds: impl FnMut(&N, u64) -> bool) {
         self.given.retain(|name, promise| holds(name, promise.version));
     }
@@ -83,7 +85,7 @@ impl<N: Ord + Clone> Promises<N> {
         self.given.clear();
     }
 
-    /// Who was promised something.
+    /// Returns the names of the followers that have a promise.
     pub fn names(&self) -> impl Iterator<Item = &N> {
         self.given.keys()
     }
@@ -97,13 +99,13 @@ mod tests {
         Follower { name: "i2", version: 7, clock: written(position) }
     }
 
-    /// So many rows of master 1, after 30 of an earlier one.
+    /// A clock with `rows` rows of master 1 and 30 of an earlier master.
     fn written(rows: u64) -> Vclock {
         Vclock::from_iter([(1, rows), (3, 30)])
     }
 
     #[test]
-    fn who_is_far_behind_is_promised_nothing_before_it_moves() {
+    fn a_lagging_follower_gets_no_promise_until_it_catches_up() {
         let mut promises = Promises::default();
         promises.give(&[follower(10)], 1, &written(100), |_| false);
         assert_eq!(promises.names().count(), 0);
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_ends_with_the_record_that_it_is_about() {
+    fn a_promise_ends_when_the_followers_record_changes() {
         let mut promises = Promises::default();
         promises.give(&[follower(5)], 1, &written(5), |_| false);
         promises.retain(|_, version| version == 7);
@@ -125,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_that_has_written_nothing_promises_nothing_to_who_has_other_rows() {
+    fn a_follower_with_different_rows_of_other_members_gets_no_promise() {
         for rows in [(3, 29), (3, 31), (2, 1)] {
             let (mut promises, mut follower) = (Promises::default(), follower(0));
             follower.clock.set(rows.0, rows.1);
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_waited_for_anyhow_needs_none() {
+    fn an_already_required_member_needs_no_promise() {
         let mut promises = Promises::default();
         promises.give(&[follower(5)], 1, &written(5), |_| true);
         assert_eq!(promises.names().count(), 0);

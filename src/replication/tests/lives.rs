@@ -1,7 +1,7 @@
-//! Lives of a replicaset: scenes as scripts, and any life at all as a property.
+//! Master changes in a replicaset: scripted scenarios, and random ones as a property test.
 //!
-//! The model of a replicaset here keeps real rows, each with who wrote it and in which term, so that it knows what
-//! clocks alone do not: whether two logs agree.
+//! The model keeps actual rows with their author and term, so it can check what clocks alone cannot: whether two logs
+//! agree.
 
 use goldenscript::{Command, Context, Runner};
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write;
 
-/// A row: the member that wrote it, its place among that member's rows, and the term that it was written in.
+/// A row: its author's member number, its sequence number, and the term it was written in.
 type Row = (u32, u64, u64);
 
 #[derive(Clone, Default)]
@@ -50,8 +50,7 @@ impl Replicaset {
         }
     }
 
-    /// A member that follows the master of some term pulls up to so many rows from it, as the host does: the rows beyond
-    /// its own clock.
+    /// Replicates up to `rows` rows from one member to another as Tarantool does: those past the receiver's clock.
     fn pull(&mut self, from: u32, to: u32, rows: usize) {
         let source = self.member(from).rows.clone();
         let clock = self.member(to).clock();
@@ -61,10 +60,10 @@ impl Replicaset {
 
     fn stray(&self, number: u32) -> Option<String> {
         let member = self.members.get(&number)?;
-        self.history.stray(member.seen, &member.clock()).map(|stray| stray.to_string())
+        self.history.stray(member.seen, &member.clock()).map(|divergence| divergence.to_string())
     }
 
-    /// Makes a member master, and wipes it first when it has a tail.
+    /// Makes a member the master of a new term.
     fn promote(&mut self, number: u32) {
         self.term += 1;
         let is_same = self.master == number;
@@ -76,7 +75,7 @@ impl Replicaset {
         self.history.begin(term, kept, is_same);
     }
 
-    /// The master comes back without the last rows of its log.
+    /// Restarts the master without the last rows of its log.
     fn lose(&mut self, rows: usize) {
         let master = self.master;
         let log = &mut self.member(master).rows;
@@ -84,7 +83,7 @@ impl Replicaset {
         self.promote(master);
     }
 
-    /// The member follows the master from now on, if it may.
+    /// Makes the member follow the master, unless it has diverged.
     fn follow(&mut self, number: u32) -> Result<(), String> {
         if let Some(stray) = self.stray(number) {
             return Err(stray);
@@ -94,7 +93,7 @@ impl Replicaset {
         Ok(())
     }
 
-    /// The member is emptied and copies the master, under a number that may have been another's.
+    /// Replaces a member with a fresh copy of the master, possibly under a reused number.
     fn replace(&mut self, old: u32, new: u32) {
         self.members.remove(&old);
         let rows = self.member(self.master).rows.clone();
@@ -122,7 +121,7 @@ impl Runner for Replicaset {
             "replace" => self.replace(number(0)?, number(1)?),
             "follow" => match self.follow(number(0)?) {
                 Ok(()) => writeln!(out, "it follows {}", self.master)?,
-                Err(stray) => writeln!(out, "stray: {stray}")?,
+                Err(divergence) => writeln!(out, "diverged: {divergence}")?,
             },
             "show" => {
                 for (number, member) in &self.members {
@@ -137,7 +136,7 @@ impl Runner for Replicaset {
 }
 
 #[test]
-fn scenes() {
+fn scripted_master_changes_match_the_golden_file() {
     let path = format!("{}/tests/scripts/cuts", std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs this"));
     goldenscript::run(&mut Replicaset::default(), path).expect("the script runs");
 }
@@ -145,9 +144,9 @@ fn scenes() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever happened: a member that may follow the master has a beginning of the master's log and nothing else.
+    /// After any events, the log of a member that may follow the master is a prefix of the master's log.
     #[test]
-    fn who_may_follow_agrees_with_the_master(events in proptest::collection::vec(any::<[u8; 4]>(), 1..80)) {
+    fn a_member_that_may_follow_has_a_prefix_of_the_masters_log(events in proptest::collection::vec(any::<[u8; 4]>(), 1..80)) {
         let mut set = Replicaset::default();
         set.promote(1);
         set.write(3);
@@ -156,11 +155,11 @@ proptest! {
             let (number, other) = (1 + u32::from(a % 4), 1 + u32::from(b % 4));
             match kind % 9 {
                 0 | 1 => set.write(u64::from(c % 4)),
-                // Whoever was following somebody goes on doing so until it is told otherwise.
+                // Members of the same term keep replicating from each other until they learn of a new one.
                 2 | 3 => if set.members[&number].seen == set.members[&other].seen {
                     set.pull(other, number, usize::from(c % 6));
                 },
-                // A new master has no tail of its own.
+                // A diverged member never becomes the master.
                 4 => if set.stray(number).is_none() {
                     set.promote(number);
                 },
@@ -171,7 +170,7 @@ proptest! {
                     prop_assert!(log.starts_with(rows), "{number} has {rows:?}, the master {log:?}");
                 },
                 7 => set.lose(usize::from(c % 4)),
-                // Members come back under the numbers that are free, their own or another's.
+                // A diverged member rejoins under a reused number.
                 _ => if number != set.master && set.stray(number).is_some() {
                     set.replace(number, number);
                 },

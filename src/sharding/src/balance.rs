@@ -1,23 +1,23 @@
-//! Which buckets should move where, by their count: three separate steps, as vshard taught the field to take them.
+//! Plans bucket moves by bucket count, in three steps like vshard's rebalancer.
 //!
-//! `wanted` says how many buckets each replicaset should have, `routes` which of them to move for that, `due` which moves
-//! to start now. All three are pure and choose alike every time, so that a new leader goes on where the old one stopped,
-//! and nothing moves once the counts are right.
+//! `target_counts` computes how many buckets each replicaset should have, `plan_moves` chooses the buckets to move, and
+//! `moves_to_start` picks the moves to start now. All three are pure and deterministic, so a new leader continues where
+//! the old one stopped, and nothing moves once the counts are right.
 
 use crate::map::{BucketMap, BucketRange};
 use model::ReplicasetName;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The buckets that a replicaset has, and its weight.
+/// A replicaset's weight and bucket count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Share {
     pub weight: u32,
-    /// Buckets that the replicaset has, or will have when the running moves are through.
+    /// The number of buckets that the replicaset will have once the running moves finish.
     pub has: u32,
 }
 
-/// Buckets to move.
+/// A range of buckets to move from one replicaset to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub buckets: BucketRange,
@@ -25,7 +25,7 @@ pub struct Route {
     pub to: ReplicasetName,
 }
 
-/// Bounds on what moves at a time.
+/// Limits on concurrent moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Buckets in one move.
@@ -36,9 +36,9 @@ pub struct Limits {
     pub in_max: usize,
 }
 
-/// How many of `bucket_count` buckets each replicaset should have: in proportion to the weights, what does not divide
-/// going to the largest remainders, among equal ones to those that already have more than their whole part, so that the
-/// result stays the same when it has come true. Without any weight nothing moves.
+/// Returns the number of buckets that each replicaset should have, in proportion to its weight. Leftover buckets go to
+/// the largest remainders. Ties go to replicasets that already have more than their rounded-down share, so the result
+/// is stable once it is reached. If all weights are 0, the counts do not change.
 pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BTreeMap<ReplicasetName, u32> {
     let total: u64 = shares.values().map(|share| u64::from(share.weight)).sum();
     if total == 0 {
@@ -61,7 +61,7 @@ pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BT
     counts
 }
 
-/// The map as it will be when the running moves are through.
+/// Returns the map as it will be once the running moves finish.
 pub fn projected(map: &BucketMap, running: &[Route]) -> BucketMap {
     let mut map = map.clone();
     for route in running {
@@ -74,9 +74,9 @@ pub fn projected(map: &BucketMap, running: &[Route]) -> BucketMap {
     map
 }
 
-/// The moves that bring every replicaset to its wanted count: no bucket twice, no more of them than needed, in few and
-/// long ranges. A replicaset that is not in `wanted` gives everything away. Buckets that are moving already stay out of
-/// it.
+/// Returns the moves that bring every replicaset to its target count, moving as few buckets as possible, each once, in
+/// few long ranges. A replicaset that is not in `wanted` loses all its buckets. Buckets that are already moving are
+/// left alone.
 pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetName, u32>) -> Vec<Route> {
     let future = projected(map, running);
     let mut givers: Vec<(u32, ReplicasetName)> = vec![];
@@ -90,7 +90,7 @@ pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetNa
             takers.push((wants - has, name.clone()));
         }
     }
-    // The largest first, so that pairs are few.
+    // Largest first, to minimise the number of source and destination pairs.
     givers.sort_by_key(|(count, name)| (Reverse(*count), name.clone()));
     takers.sort_by_key(|(count, name)| (Reverse(*count), name.clone()));
     let mut routes = vec![];
@@ -106,18 +106,18 @@ pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetNa
             if *lacking == 0 {
                 takers.next();
             } else if count == 0 || surplus > 0 {
-                break; // What is left of the surplus is on the move already.
+                break; // The rest of the surplus is already moving.
             }
         }
     }
     routes
 }
 
-/// The ranges of `owner` that no running move touches.
+/// Returns the ranges of `owner` that no running move touches.
 fn free_ranges(map: &BucketMap, running: &[Route], owner: &ReplicasetName) -> Vec<BucketRange> {
     let mut free: Vec<BucketRange> = vec![];
     for range in map.owned_by(owner) {
-        // Neighbours of another epoch count as one range.
+        // Adjacent ranges are merged even if their epochs differ.
         match free.last_mut() {
             Some(last) if last.last + 1 == range.buckets.first => last.last = range.buckets.last,
             _ => free.push(range.buckets),
@@ -129,7 +129,7 @@ fn free_ranges(map: &BucketMap, running: &[Route], owner: &ReplicasetName) -> Ve
     free
 }
 
-/// What is left of a range without another: up to two pieces.
+/// Subtracts `hole` from `range`, which leaves up to two ranges.
 fn without(range: BucketRange, hole: BucketRange) -> Vec<BucketRange> {
     if !range.overlaps(hole) {
         return vec![range];
@@ -139,8 +139,8 @@ fn without(range: BucketRange, hole: BucketRange) -> Vec<BucketRange> {
     [before, behind].into_iter().filter(|piece| piece.count() > 0).collect()
 }
 
-/// Takes `count` buckets out of `free`: whole ranges where they fit, the longest first; the rest from the end of the
-/// shortest range that is too long, or from its beginning where that continues what the taker has.
+/// Removes `count` buckets from `free`: whole ranges where they fit, longest first, and the rest from one end of the
+/// shortest range that is too long (see `slice_for`).
 fn take(map: &BucketMap, free: &mut Vec<BucketRange>, mut count: u32, taker: &ReplicasetName) -> Vec<BucketRange> {
     let mut taken = vec![];
     while count > 0 {
@@ -156,7 +156,8 @@ fn take(map: &BucketMap, free: &mut Vec<BucketRange>, mut count: u32, taker: &Re
     taken
 }
 
-/// At most `count` buckets of a range, from the end at which they continue what `taker` has, else from its last.
+/// Returns at most `count` buckets from the start of `range` if only that end adjoins buckets of `taker`, else from its
+/// end.
 fn end_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetName) -> BucketRange {
     let count = count.clamp(1, range.count().max(1));
     let continues = |bucket| map.owner(bucket) == Some(taker);
@@ -167,7 +168,7 @@ fn end_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetNa
     }
 }
 
-/// The moves to start now, within the limits, between replicasets that are both `able` (have a live master).
+/// Returns the moves to start now, within the limits, between replicasets that are both `able` (have a live master).
 pub fn due(
     map: &BucketMap,
     routes: &[Route],
@@ -218,7 +219,7 @@ mod tests {
         routes.iter().map(|r| format!("{} {}>{}", r.buckets, r.from, r.to)).collect::<Vec<_>>().join(", ")
     }
 
-    /// Plans and carries out move by move until nothing is due; returns one line a round.
+    /// Plans and applies moves until none is left; returns one line per round.
     fn rebalance(map: &mut BucketMap, weights: &[u32], limits: Limits) -> Vec<String> {
         let mut lines = vec![];
         loop {
@@ -239,7 +240,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn routes_move_what_is_needed_and_no_more(
+        fn plans_move_only_the_necessary_buckets(
             count in 1u32..3000,
             pieces in proptest::collection::vec((0u32..3000, 1u32..500, 0usize..5), 0..12),
             weights in proptest::collection::vec(0u32..4, 1..6),
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn two_more_replicasets_get_their_share_in_one_piece_each() {
+    fn new_replicasets_get_one_range_from_each_source() {
         let mut map = BucketMap::new(3000, name(0)).unwrap();
         assert_eq!(rebalance(&mut map, &[1, 1], WIDE), ["1501-3000 r0>r1"]);
         assert_eq!(rebalance(&mut map, &[1, 1, 1], WIDE), ["1001-1500 r0>r2, 2501-3000 r1>r2"]);
@@ -307,13 +308,13 @@ mod tests {
     }
 
     #[test]
-    fn move_by_move_the_ranges_stay_together() {
+    fn limited_moves_keep_ranges_contiguous() {
         let mut map = BucketMap::new(1000, name(0)).unwrap();
         let limits = Limits { buckets_max: 200, out_max: 1, in_max: 1 };
         let lines = rebalance(&mut map, &[1, 1, 1], limits);
         assert_eq!(lines, ["801-1000 r0>r1", "601-800 r0>r2", "468-600 r0>r1", "335-467 r0>r2"]);
         assert_eq!(show_map(&map), "r0:1-334 r2:335-467 r1:468-600 r2:601-800 r1:801-1000");
-        // One replicaset leaves: what it has goes to the others, and nothing else moves.
+        // One replicaset leaves: only its buckets move.
         let lines = rebalance(&mut map, &[1, 1, 0], limits);
         assert_eq!(lines, ["335-467 r2>r1", "635-800 r2>r0", "601-634 r2>r1"]);
         assert_eq!(show_map(&map), "r0:1-334 r1:335-467 r1:468-600 r1:601-634 r0:635-800 r1:801-1000");

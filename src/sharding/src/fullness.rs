@@ -1,33 +1,34 @@
-//! Which buckets should move where, by their bytes and then by their load.
+//! Plans bucket moves by data size, and then by load.
 //!
-//! A holder's *fullness* is its bytes divided by its weight. Each move for fullness makes the sum of `bytes² / weight`
-//! smaller, whichever of a round's moves are made; so moves come to an end, and nobody has to remember a plan.
+//! A replicaset's *fullness* is its bytes divided by its weight. Each move for fullness reduces the sum of `bytes² /
+//! weight`, whichever subset of a round's moves is executed. So balancing terminates, and no plan has to be stored.
 
 use crate::BucketRange;
 use std::cmp::Reverse;
 
-/// How far apart the fullest and the emptiest are, as a share of the mean, when moves begin and when they end.
+/// The gap between the fullest and the emptiest replicaset, relative to the mean, at which balancing starts and stops.
 pub const BEGIN: f64 = 0.10;
 pub const END: f64 = 0.02;
-/// What an empty cell weighs, so that a new table is spread too.
+/// The nominal size of an empty cell, so that the buckets of a new table are spread too.
 pub const EMPTY_BYTES: u64 = 512;
 
-/// A piece above this share of the mean holder is placed before the small ones, which then fill the gaps.
+/// A group above this fraction of the mean replicaset size is placed before the small ones, which then fill the gaps.
 const LARGE: f64 = 0.02;
-/// Requests a second below which no holder counts as busy, and how far above the mean a busy one is.
+/// A replicaset is busy if it has at least `LOAD_MIN` requests per second and more than `BUSY` times its share of the
+/// load.
 const LOAD_MIN: u64 = 100;
 const BUSY: f64 = 1.2;
-/// The hottest pieces for which a partner is looked for.
+/// The number of hottest groups that are considered for a swap.
 const HOT_MAX: usize = 16;
 
-/// A replicaset.
+/// A replicaset as the balancer sees it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Holder {
-    /// With 0 it gives everything away.
+    /// With weight 0 all its buckets are moved away.
     pub weight: f64,
-    /// Bytes of memory up to which moves may fill it.
+    /// The memory in bytes up to which moves may fill it.
     pub room: u64,
-    /// Whether it can give and take just now. The others are balanced without it.
+    /// Whether it can send and receive buckets now. If not, the others are balanced without it.
     pub is_able: bool,
 }
 
@@ -35,24 +36,24 @@ pub struct Holder {
 #[derive(Clone, Copy, Debug)]
 pub struct Piece {
     pub buckets: BucketRange,
-    /// The holder's position, once the running moves are through.
+    /// The index of its owner once the running moves finish.
     pub owner: usize,
-    /// What it weighs, and how much of that is memory.
+    /// Its size for balancing, and the part of that which is in memory.
     pub bytes: u64,
     pub memory: u64,
-    /// Requests a second.
+    /// Requests per second.
     pub load: u64,
-    /// It is part of a move already.
+    /// Whether it is already part of a move.
     pub is_pinned: bool,
 }
 
-/// A tier on which moves are tried out.
+/// A model of a tier, on which moves are simulated.
 #[derive(Clone, Debug)]
 pub struct Scales {
     pub holders: Vec<Holder>,
     /// In the order of their buckets.
     pub pieces: Vec<Piece>,
-    /// The sums of each holder.
+    /// Totals per replicaset.
     pub bytes: Vec<u64>,
     pub memory: Vec<u64>,
 }
@@ -67,7 +68,7 @@ impl Scales {
         Self { holders, pieces, bytes, memory }
     }
 
-    /// The holders that can take pieces.
+    /// Returns the replicasets that can receive buckets.
     pub fn takers(&self) -> impl Iterator<Item = usize> {
         (0..self.holders.len()).filter(|at| self.holders[*at].is_able && self.holders[*at].weight > 0.0)
     }
@@ -80,17 +81,17 @@ impl Scales {
         self.holders.iter().zip(&self.bytes).filter(|(holder, _)| holder.is_able).map(|(_, bytes)| *bytes as f64).sum()
     }
 
-    /// The fullness that all takers would have if bytes could be poured.
+    /// Returns the fullness that all receivers would have in a perfect balance.
     pub fn mean(&self) -> f64 {
         self.movable_bytes() / self.takers().map(|at| self.holders[at].weight).sum::<f64>()
     }
 
-    /// How far apart the fullest and the emptiest taker are, as a share of the mean.
+    /// Returns the gap between the fullest and the emptiest receiver, relative to the mean.
     pub fn spread(&self) -> f64 {
         extent(self.takers().map(|at| self.fullness(at))) / self.mean().max(f64::MIN_POSITIVE)
     }
 
-    /// The bytes of memory at holders without weight, beyond all the room that the others have.
+    /// Returns the bytes of memory on zero-weight replicasets that do not fit into the free capacity of the others.
     pub fn shortfall(&self) -> u64 {
         let (takers, givers): (Vec<_>, Vec<_>) =
             self.holders.iter().zip(&self.memory).partition(|(of, _)| of.weight > 0.0);
@@ -104,7 +105,7 @@ impl Scales {
             || memory == 0 && self.pieces[piece].bytes > EMPTY_BYTES
     }
 
-    /// Gives a piece to another holder.
+    /// Assigns a group to another replicaset.
     pub fn shift(&mut self, piece: usize, to: usize) {
         let Piece { owner, bytes, memory, .. } = self.pieces[piece];
         (self.bytes[owner], self.memory[owner]) = (self.bytes[owner] - bytes, self.memory[owner] - memory);
@@ -112,7 +113,8 @@ impl Scales {
         self.pieces[piece].owner = to;
     }
 
-    /// Makes the moves that are due among holders that are more than `tolerance` apart; false when there are none.
+    /// Simulates one round of moves between replicasets that are more than `tolerance` apart. Returns false if nothing
+    /// moved.
     pub fn round(&mut self, tolerance: f64) -> bool {
         let before = self.bytes.clone();
         let large = (self.movable_bytes() * LARGE) as u64 / self.takers().count().max(1) as u64;
@@ -132,7 +134,8 @@ impl Scales {
         self.bytes != before
     }
 
-    /// What each holder can give: large pieces by size, then the others from the last bucket, which keeps ranges long.
+    /// Returns each replicaset's movable groups: large ones by size, then the rest from the last bucket down, which
+    /// keeps ranges long.
     fn offers(&self, large: u64) -> Vec<Vec<usize>> {
         let mut offers = vec![Vec::new(); self.holders.len()];
         for (at, piece) in self.pieces.iter().enumerate().rev() {
@@ -144,7 +147,8 @@ impl Scales {
         offers
     }
 
-    /// Holders without weight give each piece above a size to the taker that is emptiest with it.
+    /// Moves each group larger than `above` from zero-weight replicasets to the receiver that is emptiest after getting
+    /// it.
     fn drain(&mut self, offers: &mut [Vec<usize>], above: u64) {
         for (giver, offer) in offers.iter_mut().enumerate() {
             if self.holders[giver].weight > 0.0 {
@@ -163,8 +167,8 @@ impl Scales {
         }
     }
 
-    /// The common fullness, and the bytes that each holder should have: no less than its largest piece, and no more than
-    /// it has room for.
+    /// Returns the common fullness and each replicaset's target size, which is at least its largest group and at most
+    /// its capacity.
     fn targets(&self) -> (f64, Vec<u64>) {
         let mut largest = vec![0; self.holders.len()];
         self.pieces.iter().for_each(|piece| largest[piece.owner] = largest[piece.owner].max(piece.bytes));
@@ -185,7 +189,7 @@ impl Scales {
         (high, targets)
     }
 
-    /// Moves pieces from holders above their targets to those below, and none beyond its target.
+    /// Moves groups from replicasets above their targets to those below, without overshooting a target.
     fn pour(&mut self, offers: &mut [Vec<usize>], targets: &[u64], do_all_give: bool) {
         let mut takers: Vec<usize> = self.takers().filter(|at| self.bytes[*at] < targets[*at]).collect();
         for (giver, offer) in offers.iter_mut().enumerate() {
@@ -211,7 +215,8 @@ impl Scales {
         }
     }
 
-    /// Moves single pieces that are too large to be poured, where that narrows a gap. Each holder takes part once.
+    /// Moves single groups that are too large for `move_to_targets`, if that narrows a gap. Each replicaset takes part
+    /// once.
     fn even_out(&mut self, offers: &[Vec<usize>], gap_min: f64) {
         let mut by_fullness: Vec<usize> = self.takers().collect();
         by_fullness.sort_by(|a, b| self.fullness(*a).total_cmp(&self.fullness(*b)));
@@ -219,7 +224,7 @@ impl Scales {
             let best = |(place, &taker): (usize, &usize)| {
                 let gap = Some(self.fullness(giver) - self.fullness(taker)).filter(|gap| *gap > gap_min)?;
                 let ideal = (gap / (self.holders[giver].weight.recip() + self.holders[taker].weight.recip())) as u64;
-                // Twice the ideal would only turn the gap round.
+                // Moving twice the ideal size would only reverse the gap.
                 let helps = |at: &&usize| self.pieces[**at].bytes * 10 < ideal * 19 && self.fits(**at, taker);
                 Some((
                     place,
@@ -238,7 +243,7 @@ impl Scales {
         loads
     }
 
-    /// The takers with clearly more than their share of the load.
+    /// Returns the receivers with clearly more than their share of the load.
     fn busy(&self, loads: &[u64]) -> Vec<usize> {
         let weight: f64 = self.takers().map(|at| self.holders[at].weight).sum();
         let mean = self.takers().map(|at| loads[at] as f64).sum::<f64>() / weight;
@@ -247,7 +252,8 @@ impl Scales {
             .collect()
     }
 
-    /// Pieces that are most of a busy holder's load, with their share in percent. They would be as hot anywhere else.
+    /// Returns the groups that cause most of a busy replicaset's load, with their share in percent. Moving them would
+    /// not help.
     pub fn hot_spots(&self) -> Vec<(&Piece, u64)> {
         let loads = self.loads();
         let busy = self.busy(&loads);
@@ -255,7 +261,8 @@ impl Scales {
         hot.map(|piece| (piece, piece.load * 100 / loads[piece.owner])).collect()
     }
 
-    /// A hot piece of a busy holder, and a cool one of about its size at the idlest holder.
+    /// Finds two groups to swap: a hot one on a busy replicaset, and a cold one of similar size on the idlest
+    /// replicaset.
     pub fn exchange(&self) -> Option<[usize; 2]> {
         let loads = self.loads();
         let heat = |at: &usize| loads[*at] as f64 / self.holders[*at].weight;
@@ -287,7 +294,7 @@ impl Scales {
     }
 }
 
-/// The greatest less the least; 0 of none.
+/// Returns the maximum minus the minimum; 0 for no values.
 fn extent(values: impl Iterator<Item = f64>) -> f64 {
     let (least, greatest) = values.fold((f64::MAX, f64::MIN), |(least, greatest), v| (least.min(v), greatest.max(v)));
     (greatest - least).max(0.0)

@@ -1,8 +1,8 @@
-//! From a sharding key to its bucket.
+//! Maps a sharding key to its bucket.
 //!
-//! Equal values must meet in one bucket however they were written: 1, 1.0 and decimal 1.00 are one number. So each field
-//! of the key is first brought to a canonical payload, and the payloads are chained through xxh3, the hash of one field
-//! seeding that of the next:
+//! Equal values must land in the same bucket whatever their type: 1, 1.0 and decimal 1.00 are one number. So each key
+//! field is first converted to a canonical payload. The payloads are chained through xxh3, with the hash of one field
+//! as the seed of the next:
 //!
 //! ```text
 //! h = 0; for each field: h = xxh3_64(payload, seed = h + tag)
@@ -17,9 +17,10 @@
 //! date, time, timestamps                     3    the integer that box stores
 //! ```
 //!
-//! The function is frozen: rows on disk lie where it put them. The golden vectors below keep it so.
+//! The function must never change, because it has placed the stored rows. The golden vectors below check that.
 //!
-//! Values are hashed as a column stores them, that is after `Value::coerce`: a date that is still text is another key.
+//! Values are hashed as a column stores them, that is after `Value::coerce`: a date given as a string hashes
+//! differently.
 
 use model::decimal;
 use model::msgpack::Reader;
@@ -36,11 +37,11 @@ const TAG_TEXT: u64 = 5;
 const TAG_BYTES: u64 = 6;
 const TAG_UUID: u64 = 7;
 
-/// The bucket, from 1, of a key's hash among `bucket_count` buckets (0 counts as 1).
+/// Returns the bucket of a key's hash, from 1 to `bucket_count` (0 counts as 1).
 #[inline]
 pub fn bucket_of(hash: u64, bucket_count: u32) -> BucketId {
     let at = hash % u64::from(bucket_count.max(1));
-    1 + at as BucketId // Below a u32, so nothing is cut off.
+    1 + at as BucketId // Fits in a u32.
 }
 
 /// The bucket of a key's hash in a tier.
@@ -69,8 +70,7 @@ pub fn hash_values<'a>(key: impl IntoIterator<Item = &'a Value>) -> Result<u64> 
     Ok(hasher.finish())
 }
 
-/// The hash of the sharding key of a row that is still MessagePack: an array of column values, of which `key` holds the
-/// positions that make the key. Does not allocate.
+/// Hashes the sharding key of a row in MessagePack, without allocating. `key` has the positions of the key columns.
 ///
 /// Errors: `Argument` when the bytes are broken or the row is too short, `WrongType` for an array or map in the key.
 pub fn hash_row(row: &[u8], key: &[usize]) -> Result<u64> {
@@ -96,7 +96,7 @@ pub fn hash_row(row: &[u8], key: &[usize]) -> Result<u64> {
     Ok(hasher.finish())
 }
 
-/// Takes the fields of a key one by one, as values or straight from MessagePack, and gives their hash.
+/// Hashes the fields of a key one by one, from values or directly from MessagePack.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyHasher {
     state: u64,
@@ -109,7 +109,7 @@ impl KeyHasher {
         self.state
     }
 
-    /// Takes one field.
+    /// Adds one field.
     ///
     /// Errors: `WrongType` for an array.
     pub fn push(&mut self, value: &Value) -> Result<()> {
@@ -128,7 +128,7 @@ impl KeyHasher {
         Ok(())
     }
 
-    /// Takes one field from MessagePack, as box stores it. Text needs not be UTF-8.
+    /// Adds one field from MessagePack, as box stores it. Strings need not be UTF-8.
     ///
     /// Errors: `Argument` for broken bytes, `WrongType` for arrays, maps and foreign extensions.
     #[inline]
@@ -157,7 +157,7 @@ impl KeyHasher {
         Ok(())
     }
 
-    /// Takes an extension: its type, then its payload.
+    /// Adds an extension value; `body` is its type followed by its payload.
     fn extension(&mut self, body: &[u8]) -> Result<()> {
         let (&kind, payload) = body.split_first().ok_or_else(broken)?;
         match kind as i8 {
@@ -207,7 +207,7 @@ impl KeyHasher {
     }
 }
 
-/// The double nearest to a decimal, through its text as the standard library reads it, without allocating.
+/// Returns the double nearest to a decimal, by formatting and parsing it without allocating.
 fn nearest_double(value: Decimal) -> f64 {
     let mut text = [0u8; 64]; // A sign, 39 digits, "e-" and at most 3 digits.
     let mut rest = &mut text[..];
@@ -222,8 +222,8 @@ fn fixed<const N: usize>(body: &[u8]) -> Result<[u8; N]> {
     body.try_into().map_err(|_| broken())
 }
 
-/// Splits off the first object: its marker, what it holds (for an extension with its type in front), and the rest. The
-/// shared reader's `raw` knows arrays and maps too, which costs more than all the rest of the hash.
+/// Splits the input into the first object's marker, its payload (for an extension, starting with the type), and the
+/// rest. `Reader::raw` also handles arrays and maps, which would cost more than the rest of the hash.
 #[inline]
 fn split_scalar(bytes: &[u8]) -> Result<(u8, &[u8], &[u8])> {
     let (&marker, body) = bytes.split_first().ok_or_else(broken)?;
@@ -256,7 +256,7 @@ fn broken() -> Error {
 }
 
 fn not_a_key(what: &str) -> Error {
-    Error::new(Code::WrongType, format!("{what} can not be part of a sharding key"))
+    Error::new(Code::WrongType, format!("{what} cannot be part of a sharding key"))
 }
 
 #[cfg(test)]
@@ -304,7 +304,7 @@ mod tests {
         }
 
         #[test]
-        fn one_number_has_one_hash_however_written(number in any::<i64>(), shift in 0u32..63, scale in 0u8..=18) {
+        fn equal_numbers_hash_alike_in_every_type_and_encoding(number in any::<i64>(), shift in 0u32..63, scale in 0u8..=18) {
             let number = number >> shift;
             let expected = hash_one(Value::Integer(number));
             let scaled = i128::from(number) * 10i128.pow(scale.into());
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_do_not_run_into_each_other() {
+    fn field_boundaries_and_types_affect_the_hash() {
         let text = |s: &str| Value::Text(s.into());
         let pair = |a: &str, b: &str| hash_values([&text(a), &text(b)]).unwrap();
         assert_ne!(pair("ab", "c"), pair("a", "bc"));
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn invalid_keys_are_refused() {
         let code = |row: &[u8], at| hash_row(row, &[at]).unwrap_err().code;
         assert_eq!(code(&[0x91, 0x90], 0), Code::WrongType);
         assert_eq!(code(&[0x91, 0x80], 0), Code::WrongType);
@@ -395,9 +395,9 @@ mod tests {
         assert!(counts.iter().all(|n| (840..=1160).contains(n)), "{counts:?}");
     }
 
-    /// Rows on disk lie where these hashes say. A change here is a change of the format of every cluster.
+    /// These hashes have placed the stored rows. Changing one changes the data format of every cluster.
     #[test]
-    fn the_function_is_frozen() {
+    fn hashes_match_the_golden_vectors() {
         let text = |s: &str| Value::Text(s.into());
         let decimal = |s: &str| Value::Decimal(s.parse().unwrap());
         let vectors: [(Vec<Value>, u64); 14] = [

@@ -1,8 +1,7 @@
-//! The sharding crate: which bucket a row belongs to, which replicaset owns the bucket, how buckets change hands and
-//! which of them should.
+//! Sharding: which bucket a row belongs to, which replicaset owns the bucket, which buckets should move, and the
+//! protocol that moves them.
 //!
-//! Keys and maps come in; buckets, owners and planned moves go out. Nothing here does I/O or reads a clock, so that the
-//! simulator and the exhaustive tests drive the same code as the module.
+//! The crate does no I/O and reads no clock, so the simulator and the exhaustive tests run the same code as the module.
 
 pub mod balance;
 pub mod fullness;

@@ -1,13 +1,13 @@
-//! The bucket map of a tier: the owner of each bucket, and since which change of hands.
+//! The bucket map of a tier: the owner of each bucket, and its epoch, which grows with each change of owner.
 //!
-//! The catalog stores ranges, so that millions of buckets cost nothing while they lie together. Routers look single
-//! buckets up, millions of times a second, in a flat array made from the ranges.
+//! The catalog stores ranges, so millions of contiguous buckets take almost no space. Routers look up single buckets
+//! millions of times a second, in a flat array built from the ranges.
 
 use model::{BucketId, Code, Epoch, Error, ReplicasetName, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Buckets that a tier can have at most, and the highest number of any.
+/// The maximum number of buckets in a tier, and the highest bucket id in any tier.
 pub const BUCKETS_MAX: u32 = 1 << 24;
 pub const BUCKET_ID_MAX: BucketId = 1 << 31;
 /// Maps up to this size are looked up in a flat array (two bytes a bucket), larger ones by binary search.
@@ -27,7 +27,7 @@ impl BucketRange {
         Self { first, last }
     }
 
-    /// How many buckets; 0 when the ends are the wrong way round.
+    /// Returns the number of buckets; 0 if `first` is above `last`.
     pub fn count(self) -> u32 {
         if self.first <= self.last { (self.last - self.first).saturating_add(1) } else { 0 }
     }
@@ -47,7 +47,7 @@ impl fmt::Display for BucketRange {
     }
 }
 
-/// Buckets that one replicaset owns since the same change of hands.
+/// A range of buckets with one owner and one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedRange {
     pub buckets: BucketRange,
@@ -61,7 +61,7 @@ pub struct OwnedRange {
 #[serde(try_from = "Vec<OwnedRange>", into = "Vec<OwnedRange>")]
 pub struct BucketMap {
     ranges: Vec<OwnedRange>,
-    /// For each bucket the number of its range; empty when the map is too large for that.
+    /// The index of each bucket's range; empty if the map is too large.
     flat: Box<[u16]>,
 }
 
@@ -92,12 +92,12 @@ impl BucketMap {
             next = last + 1;
         }
         if ranges.is_empty() {
-            return Err(Error::new(Code::Argument, "a bucket map has one bucket at least"));
+            return Err(Error::new(Code::Argument, "a bucket map must have at least one bucket"));
         }
         Ok(Self::build(ranges))
     }
 
-    /// Merges neighbours and makes the array. The ranges are known to be whole.
+    /// Merges adjacent ranges and builds the flat array. The ranges must have no gaps or overlaps.
     fn build(ranges: Vec<OwnedRange>) -> Self {
         let mut merged: Vec<OwnedRange> = Vec::with_capacity(ranges.len());
         for range in ranges {
@@ -157,7 +157,7 @@ impl BucketMap {
         self.ranges.iter().filter(move |range| range.replicaset == *replicaset)
     }
 
-    /// How many buckets `replicaset` owns.
+    /// Returns the number of buckets that `replicaset` owns.
     pub fn count_of(&self, replicaset: &ReplicasetName) -> u32 {
         self.owned_by(replicaset).map(|range| range.buckets.count()).sum()
     }
@@ -172,13 +172,13 @@ impl BucketMap {
         self.parts(buckets).map(|range| range.epoch).max().unwrap_or(0)
     }
 
-    /// The ranges that share a bucket with `buckets`.
+    /// Returns the ranges that overlap `buckets`.
     fn parts(&self, buckets: BucketRange) -> impl Iterator<Item = &OwnedRange> {
         let from = self.ranges.partition_point(|range| range.buckets.last < buckets.first);
         self.ranges[from..].iter().take_while(move |range| range.buckets.first <= buckets.last)
     }
 
-    /// Gives a range to `owner` under one epoch, one above the highest in it. Returns the epoch.
+    /// Assigns a range to `owner` with a single new epoch, one above the highest in the range. Returns that epoch.
     ///
     /// Errors: `Argument` when the range is not inside the map.
     pub fn assign(&mut self, buckets: BucketRange, owner: &ReplicasetName) -> Result<Epoch> {
@@ -236,9 +236,9 @@ mod tests {
     }
 
     proptest! {
-        /// Against the plainest model: an owner and an epoch a bucket.
+        /// Compares with the simplest model: one owner and one epoch per bucket.
         #[test]
-        fn a_map_is_an_array_of_owners(
+        fn a_map_behaves_like_an_array_of_owners(
             count in 1u32..200,
             steps in proptest::collection::vec((0u32..220, 0u32..220, 0usize..4), 0..30),
         ) {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_tier_has_none_of_the_buckets_before_its_own() {
+    fn a_map_with_an_offset_has_only_its_own_buckets() {
         let only = OwnedRange { buckets: BucketRange::new(2, 3), replicaset: name(1), epoch: 1 };
         let map = BucketMap::from_ranges(vec![only]).unwrap();
         assert_eq!([1, 2, 3, 4].map(|bucket| map.lookup(bucket).is_some()), [false, true, true, false]);

@@ -1,4 +1,4 @@
-//! Which buckets the data of a replicaset holds, as recorded in that data itself.
+//! Receipts: records, stored with a replicaset's data, of which buckets that data contains.
 //!
 //! The catalog says who owns a bucket, but data restored from a backup can be older than the move that brought the
 //! bucket, or newer than a restored catalog. So each move leaves a receipt beside the rows on both sides, and a master
@@ -8,7 +8,7 @@ use crate::map::{BucketRange, OwnedRange};
 use model::{BucketId, Epoch};
 use std::collections::BTreeMap;
 
-/// The last change to the rows of some buckets here. The epoch is that of the move's destination.
+/// The last move-related change to the local rows of some buckets. The epoch is that of the move's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     /// All rows have arrived.
@@ -42,7 +42,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
         self.iter().filter(|(buckets, value)| other.0.get(&buckets.first) != Some(&(buckets.last, *value)))
     }
 
-    /// The value of a bucket, and the last bucket up to which that stays so.
+    /// Returns the value of a bucket, and the last bucket of the run with that value.
     fn get(&self, bucket: BucketId) -> (Option<T>, BucketId) {
         match self.0.range(..=bucket).next_back() {
             Some((_, (last, value))) if *last >= bucket => (Some(*value), *last),
@@ -50,7 +50,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
         }
     }
 
-    /// Gives all of these buckets a value, or none.
+    /// Sets or clears the value of all these buckets.
     pub fn set(&mut self, buckets: BucketRange, value: Option<T>) {
         let touching = self.0.range(..=buckets.last + 1).rev().take_while(|(_, (last, _))| last + 1 >= buckets.first);
         let touching: Vec<(BucketId, (BucketId, T))> = touching.map(|(first, rest)| (*first, *rest)).collect();
@@ -72,8 +72,9 @@ impl<T: Copy + PartialEq> RangeMap<T> {
     }
 }
 
-/// The buckets among `owned` whose rows are not in the data that has these `receipts`. `received` are the buckets that
-/// came to their owner by a move with a receipt; any others began empty there, or came before there were receipts.
+/// Returns the buckets in `owned` whose rows the local data lacks according to `receipts`. `received` are the buckets
+/// that reached their owner by a move with a receipt; all others started empty there, or were moved before receipts
+/// existed.
 pub fn missing<'a>(
     owned: impl IntoIterator<Item = &'a OwnedRange>,
     received: &RangeMap<()>,
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_catalog_from_before_a_move_does_not_bring_its_buckets_back() {
+    fn buckets_that_moved_away_are_missing_under_an_older_catalog() {
         assert_eq!(missing_with(&[], &[(9, 20, Receipt::Deleted(4))]), "[9-10]");
     }
 

@@ -1,5 +1,5 @@
-//! How large and how busy buckets are. Neighbours in a very large tier are counted together, as a *cell*, so that memory,
-//! messages and plans have a bound.
+//! Estimates the size and load of buckets. In a very large tier, adjacent buckets are counted together as a *cell*,
+//! which limits the size of memory, messages and plans.
 
 use crate::BucketRange;
 use model::BucketId;
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 const CELLS_MAX: u32 = 16_384;
 
-/// The cells of a tier, numbered from 0.
+/// The division of a tier's buckets into cells, numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grid {
     buckets: BucketRange,
-    /// A cell has 2 to this power buckets.
+    /// The base-2 logarithm of the number of buckets per cell.
     shift: u32,
 }
 
@@ -69,7 +69,8 @@ impl Size {
     }
 }
 
-/// What a master tells of a cell: its number, its size, and its requests a second once it has had it for long enough.
+/// A master's report on a cell: its number, its size, and its requests per second once those have been observed long
+/// enough.
 pub type Reading = (usize, Size, Option<u32>);
 
 /// Reads and writes of a cell.
@@ -79,30 +80,30 @@ pub struct Traffic {
     pub writes: u32,
 }
 
-/// Load is what a cell has had in both of the last two windows of this length: a burst moves nothing.
+/// The length of a load window. A cell's load is the lower rate of the last two windows, so a burst causes no move.
 const WINDOW_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Cell {
-    /// How many of its buckets are this replicaset's.
+    /// The number of its buckets that this replicaset owns.
     owned: u32,
     size: Option<Size>,
-    /// Writes since the size was fitted, and since it was measured.
+    /// Writes since the size was last adjusted by `adjust_to_total`, and since it was last measured.
     unfitted: u32,
     unmeasured: u32,
-    /// Requests in the running window, and their rates in the last two.
+    /// Requests in the current window, and the request rates of the last two.
     requests: u32,
     rates: [Option<u32>; 2],
 }
 
-/// The sizes of one replicaset's cells. The storage knows their sum; writes say which cells account for its change; and
-/// cells that were written to are measured again when there is time.
+/// Size and load estimates for one replicaset's cells. The storage reports only the total size, so a change in the
+/// total is attributed to cells by their write counts. Cells that were written to are measured again in the background.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tally {
     grid: Grid,
     cells: Vec<Cell>,
     window_ms: u64,
-    /// The cell behind the last one that was measured.
+    /// The cell after the last one that was measured.
     turn: usize,
     may_lack_sizes: bool,
 }
@@ -112,7 +113,7 @@ impl Tally {
         self.grid
     }
 
-    /// Sets which buckets are the replicaset's. The size of what is new is not known.
+    /// Sets the buckets that the replicaset owns. A cell whose share changes has an unknown size.
     pub fn own(&mut self, grid: Grid, ranges: impl Iterator<Item = BucketRange>) {
         let mut owned = vec![0; grid.cell_count()];
         ranges.flat_map(|range| grid.split(range)).for_each(|(cell, part)| owned[cell] += part.count());
@@ -144,13 +145,13 @@ impl Tally {
         self.cells.iter().all(|cell| cell.owned == 0 || cell.size.is_some())
     }
 
-    /// The storage has no rows at all.
+    /// Sets all sizes to zero, for a storage without rows.
     pub fn clear(&mut self) {
         self.cells.iter_mut().for_each(|cell| (cell.size, cell.unmeasured) = (Some(Size::default()), 0));
     }
 
-    /// Makes the sizes in memory add up to what the storage holds: `before` at the last call, `total` now. What lies on disk
-    /// has no such sum, since deleted rows stay there for a while.
+    /// Adjusts the in-memory sizes to add up to the storage's total, which was `before` at the last call and is `total`
+    /// now. Disk sizes have no usable total, since deleted rows stay on disk for a while.
     pub fn fit(&mut self, before: u64, total: u64) {
         let (growth, total) = (total as f64 - before as f64, total as f64);
         let writes: f64 = self.cells.iter().map(|cell| f64::from(cell.unfitted)).sum();
@@ -158,7 +159,7 @@ impl Tally {
             (cell.size.unwrap_or_default().memory as f64 + growth * f64::from(cell.unfitted) / writes.max(1.0)).max(0.0)
         };
         let sum: f64 = self.cells.iter().map(grown).sum();
-        // What no write explains, such as a truncation, may have hit any cell.
+        // A change that writes do not explain, such as a truncation, may have affected any cell.
         let is_off = self.is_complete() && (sum - total).abs() * 200.0 > total;
         let factor = if is_off { total / sum.max(1.0) } else { 1.0 };
         for cell in &mut self.cells {
@@ -167,12 +168,13 @@ impl Tally {
         }
     }
 
-    /// Has all cells measured again.
+    /// Marks all cells as needing a new measurement.
     pub fn doubt(&mut self) {
         self.cells.iter_mut().for_each(|cell| cell.unmeasured = 1);
     }
 
-    /// The next cell to measure, in turn, and whether it has no size yet. Those come first.
+    /// Returns the next cell to measure, round-robin, and whether its size is unknown. Cells of unknown size come
+    /// first.
     pub fn next_due(&mut self) -> Option<(usize, bool)> {
         let next = |is_due: fn(&Cell) -> bool| {
             (self.turn..self.cells.len())
@@ -185,14 +187,14 @@ impl Tally {
         Some((due, unknown.is_some()))
     }
 
-    /// Sets the size of a cell as it was measured over `buckets` buckets. Returns what it was taken for.
+    /// Stores the size of a cell, measured over `buckets` buckets. Returns the previous estimate.
     pub fn measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
         let cell = self.cells.get_mut(cell).filter(|cell| cell.owned == buckets)?;
         cell.unmeasured = 0;
         cell.size.replace(size)
     }
 
-    /// What is known, as if each cell were here as a whole.
+    /// Returns the known sizes and loads, with sizes scaled up to whole cells.
     pub fn readings(&self) -> Vec<Reading> {
         let reading = |(at, cell): (usize, &Cell)| {
             let size = cell.size?.scaled(self.grid.buckets_of(at).count(), cell.owned);
@@ -201,7 +203,7 @@ impl Tally {
         self.cells.iter().enumerate().filter(|(_, cell)| cell.owned > 0).filter_map(reading).collect()
     }
 
-    /// Takes over the readings of another member, or of an earlier process.
+    /// Imports the readings of another member, or of an earlier process.
     pub fn adopt(&mut self, readings: &[Reading]) {
         for (at, size, _) in readings {
             if let Some(cell) = self.cells.get_mut(*at) {
@@ -228,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_goes_to_the_cells_that_were_written() {
+    fn growth_is_attributed_to_the_written_cells() {
         let mut tally = three_empty_cells();
         tally.count(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
         tally.fit(0, 4_000);
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_no_load() {
+    fn a_short_burst_does_not_count_as_load() {
         let mut tally = three_empty_cells();
         tally.count(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
         assert_eq!(tally.readings()[0].2, None);

@@ -1,11 +1,11 @@
-//! Every way that a move can go: all interleavings of messages (lost, repeated, late), log entries, writes, restarts of
-//! either side, within small bounds.
+//! Model-checks a bucket move: explores all interleavings of messages (lost, repeated, late), log entries, writes and
+//! restarts of either side, within small bounds.
 //!
 //! In each state reached:
-//! - never two sides take writes;
-//! - a side that serves reads has every write that was made;
+//! - at most one side accepts writes;
+//! - a side that serves reads has every write;
 //! - when both sides are up and have applied the log, one of them serves reads;
-//! - from every state the move can still come to its end.
+//! - the move can still finish.
 
 use sharding::moves::{
     Answer, Destination, DestinationCommand, MovePhase, MoveView, Pull, Pulled, Source, SourceCommand, Tenure,
@@ -13,13 +13,13 @@ use sharding::moves::{
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Two rows: versions, 0 for a row that is not there.
+/// The versions of two rows; 0 for an absent row.
 type Rows = [u8; 2];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Entry {
     Start,
-    /// A side's instance started again.
+    /// A side's instance restarted.
     Rejoin {
         is_source: bool,
     },
@@ -34,7 +34,7 @@ enum Entry {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Message {
     Pull(Pull),
-    /// The answer with the rows that were scanned or changed: (row, version).
+    /// The response with the scanned or changed rows: (row, version).
     Pulled(Pulled<u8>, Vec<(u8, u8)>),
     AskRelease {
         finish_index: u64,
@@ -48,7 +48,7 @@ enum Proposal {
     Done,
 }
 
-/// One side: what is on disk, and the machine while the process is up and has applied its own tenure.
+/// One side: its rows on disk, and its state machine while the process is up and has applied its own tenure.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Side<M> {
     rows: Rows,
@@ -64,18 +64,18 @@ struct World {
     b: Side<Destination>,
     net: BTreeSet<Message>,
     proposals: BTreeSet<Proposal>,
-    /// What the destination is about to store.
+    /// The rows that the destination is about to store.
     storing: Option<(u64, Vec<(u8, u8)>)>,
     wiping: bool,
     deleting: bool,
     /// The source's last slice.
     slice: Option<Message>,
-    /// What readers must find.
+    /// The rows that readers must see.
     truth: Rows,
     bounds: Bounds,
 }
 
-/// What may still happen, so that there is an end of states.
+/// The remaining number of events of each kind, which keeps the state space finite.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Bounds {
     writes: u8,
@@ -172,7 +172,7 @@ impl World {
         }
     }
 
-    /// All worlds that can come next.
+    /// Returns all possible next states.
     fn successors(&self) -> Vec<World> {
         let mut next = vec![];
         let mut then = |change: &dyn Fn(&mut World)| {
@@ -212,7 +212,7 @@ impl World {
                 w.drop_void_entry();
             });
         }
-        // Entry by entry, or all that there is by a snapshot.
+        // Apply one entry, or all remaining ones as a snapshot does.
         then(&|w| w.apply_at_a(w.a.applied + 1));
         then(&|w| w.apply_at_b(w.b.applied + 1));
         then(&|w| w.apply_at_a(w.log.len()));
@@ -246,7 +246,7 @@ impl World {
         next
     }
 
-    /// Entries that change nothing only make the log longer.
+    /// Drops an entry that changes nothing, since it would only multiply states.
     fn drop_void_entry(&mut self) {
         let (before, after) = (view(&self.log[..self.log.len() - 1]), view(&self.log));
         if before.phase == after.phase {
@@ -260,7 +260,7 @@ impl World {
                 let (view, rows) = (self.a_view(), self.a.rows);
                 let Some(source) = self.a.machine.as_mut().filter(|_| self.a.is_up) else { return };
                 let mut scanned = None;
-                // One row a slice, one changed key a slice.
+                // One row and one changed key per slice.
                 let mut room = 0..1;
                 let answer = source.pull(
                     &view,
@@ -324,7 +324,7 @@ impl World {
         let begins = self.a.applied >= self.last_rejoin(true);
         let commands = match &mut self.a.machine {
             Some(source) => source.applied(&view),
-            // The machine begins when the side has applied its own tenure, which is the last that it began.
+            // The state machine starts when the side has applied its latest tenure.
             None if begins => {
                 let (source, commands) = Source::new(view.source.clone().unwrap(), &view);
                 self.a.machine = Some(source);
@@ -359,7 +359,7 @@ impl World {
         self.log.iter().rposition(own).map_or(0, |at| at + 1)
     }
 
-    /// The source's own work.
+    /// Performs the source's next local step.
     fn act_at_a(&mut self) {
         if self.deleting && self.a.is_up {
             (self.deleting, self.a.rows) = (false, [0, 0]);
@@ -371,7 +371,7 @@ impl World {
         }
     }
 
-    /// The destination's own work, or what it does when it has waited too long.
+    /// Performs the destination's next local step, or its reaction to a timeout.
     fn act_at_b(&mut self) {
         let Some(destination) = &mut self.b.machine else { return };
         let command = if self.wiping {
@@ -382,11 +382,11 @@ impl World {
             rows.iter().for_each(|(key, version)| self.b.rows[usize::from(*key)] = *version);
             destination.stored(number)
         } else if !self.a.is_up && destination.reads() {
-            // The source is down, and its lease over.
+            // The source is down, and its lease has expired.
             destination.released();
             None
         } else if self.net.is_empty() && self.proposals.is_empty() {
-            // What it waits for was lost, or could not be answered.
+            // The request was lost, or could not be served.
             destination.again()
         } else if self.bounds.repeats > 0 {
             self.bounds.repeats -= 1;
@@ -397,7 +397,7 @@ impl World {
         self.destination_command(command);
     }
 
-    /// Only the beginning of a slice is stored: the rest did not come.
+    /// Stores only the beginning of a slice, as if the rest had not arrived.
     fn cut_slice(&mut self) {
         let (Some(destination), Some((number, rows))) = (&mut self.b.machine, self.storing.take()) else { return };
         self.bounds.cuts -= 1;
@@ -406,7 +406,7 @@ impl World {
         self.destination_command(command);
     }
 
-    /// A client changes a row (or deletes it) wherever that is taken.
+    /// A client changes or deletes a row on whichever side accepts writes.
     fn write(&mut self, key: u8, change: u8) {
         if self.bounds.writes == 0 {
             return;
@@ -450,7 +450,7 @@ impl World {
         }
     }
 
-    /// What must hold in every state.
+    /// Checks the invariants of every state.
     fn check(&self) -> Result<(), &'static str> {
         let (a, b) = (self.a.machine.as_ref(), self.b.machine.as_ref());
         let (a_reads, b_reads) = (a.is_some_and(Source::reads), b.is_some_and(Destination::reads));
@@ -471,7 +471,7 @@ impl World {
         Ok(())
     }
 
-    /// The move is over, one way or the other, and the owner serves all.
+    /// Whether the move is finished or aborted, and the owner serves reads and writes.
     fn is_over(&self) -> bool {
         let in_touch = self.a.applied == self.log.len() && self.b.applied == self.log.len();
         let writes = self.a.machine.as_ref().is_some_and(Source::writes)
@@ -480,7 +480,7 @@ impl World {
     }
 }
 
-/// Two hashes of a state, which stand for it: the states themselves would not fit in memory.
+/// Returns two hashes that represent a state: the states themselves would not fit in memory.
 fn fingerprint(world: &World) -> (u64, u64) {
     let hash = |salt: u8| {
         let mut hasher = DefaultHasher::new();
@@ -490,10 +490,10 @@ fn fingerprint(world: &World) -> (u64, u64) {
     (hash(0), hash(1))
 }
 
-/// Visits every state; returns how many there are and how many ends.
+/// Visits every state; returns the number of states and of final states.
 fn explore(start: &World) -> (usize, usize) {
     let mut numbers: HashMap<(u64, u64), u32> = HashMap::from([(fingerprint(start), 0)]);
-    // For each state those that lead to it, the first of them the one that it was found from.
+    // The predecessors of each state, starting with the one it was discovered from.
     let mut before: Vec<Vec<u32>> = vec![vec![]];
     let mut ends: Vec<u32> = vec![];
     let mut queue = VecDeque::from([start.clone()]);
@@ -523,12 +523,12 @@ fn explore(start: &World) -> (usize, usize) {
         }
     }
     if let Some(stuck) = can_end.iter().position(|ends| !ends) {
-        panic!("the move can not end:\n{}", path(start, &numbers, &before, stuck as u32));
+        panic!("the move cannot end:\n{}", path(start, &numbers, &before, stuck as u32));
     }
     (before.len(), ends.len())
 }
 
-/// How a state came about, found again from the start.
+/// Reconstructs the steps that led from the start to a state.
 fn path(start: &World, numbers: &HashMap<(u64, u64), u32>, before: &[Vec<u32>], to: u32) -> String {
     let mut way = vec![to];
     while let Some(from) = before[way[way.len() - 1] as usize].first() {
@@ -547,7 +547,7 @@ fn path(start: &World, numbers: &HashMap<(u64, u64), u32>, before: &[Vec<u32>], 
 }
 
 #[test]
-fn whatever_happens_one_side_serves_and_never_two_write() {
+fn in_every_interleaving_one_side_serves_and_at_most_one_writes() {
     let none = Bounds::default();
     for bounds in [
         Bounds { writes: 2, repeats: 1, losses: 1, ..none },

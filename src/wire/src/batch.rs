@@ -1,12 +1,12 @@
-//! Operations for one peer that travel as one call, and their answers.
+//! Batches: several operations for one peer sent as one call, and their results.
 //!
-//! The call has one argument, an array of operations; it returns an array of as many objects in the same order. What an
-//! operation or an answer is, this crate does not know: each is one MessagePack object that it carries.
+//! The call has one argument, an array of operations, and returns an array of results in the same order. To this crate,
+//! each operation and result is an opaque MessagePack object.
 
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 
-/// A batch that is this large leaves without waiting for the loop turn to end.
+/// A batch of this size is sent without waiting for the end of the event loop iteration.
 pub const BATCH_BYTES_MAX: usize = 256 << 10;
 pub const BATCH_OPERATIONS_MAX: usize = 1024;
 
@@ -17,7 +17,7 @@ pub struct BatchArgs {
     count: usize,
 }
 
-/// `[` of one argument, and an array header whose four bytes of length are filled in at the end.
+/// The header of the one-element argument array, then that of the operation array, whose length `finish` fills in.
 const HEAD: [u8; 6] = [0x91, 0xdd, 0, 0, 0, 0];
 
 impl BatchArgs {
@@ -42,7 +42,7 @@ impl BatchArgs {
         self.count >= BATCH_OPERATIONS_MAX || self.bytes.len() >= BATCH_BYTES_MAX
     }
 
-    /// The finished arguments; the next `push` starts over.
+    /// Returns the finished arguments; the next `push` starts a new batch.
     pub fn finish(&mut self) -> &[u8] {
         assert!(self.count > 0, "a batch without operations is not sent");
         self.bytes[2..HEAD.len()].copy_from_slice(&(self.count as u32).to_be_bytes());
@@ -51,7 +51,7 @@ impl BatchArgs {
     }
 }
 
-/// The operations of a batch call's arguments.
+/// Splits a batch call's arguments into operations.
 ///
 /// Errors: `Argument` when they are not one array of objects, `LimitExceeded` when there are too many.
 pub fn operations(args: &[u8]) -> Result<Vec<&[u8]>> {
@@ -62,7 +62,7 @@ pub fn operations(args: &[u8]) -> Result<Vec<&[u8]>> {
     objects(&mut reader)
 }
 
-/// The answers of a batch call's returned value.
+/// Splits a batch call's return value into results.
 pub fn answers(value: &[u8]) -> Result<Vec<&[u8]>> {
     objects(&mut Reader::new(value))
 }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_lie_are_refused() {
+    fn invalid_lengths_are_refused() {
         assert_eq!(operations(&[0x91, 0xdd, 0, 0, 0, 9, 1]).unwrap_err().code, Code::Argument);
         let mut many = vec![0x91, 0xdd, 0, 0, 4, 1];
         many.resize(many.len() + 1025, 0x01);

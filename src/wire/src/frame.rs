@@ -1,4 +1,4 @@
-//! Frames: a length, a header map and a body map, all in MessagePack.
+//! IPROTO frames: a length, a header map and a body map, all in MessagePack.
 //!
 //! Requests and errors are as Tarantool defines them, so that its own connectors and servers understand ours.
 
@@ -6,9 +6,10 @@ use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::borrow::Cow;
 
-/// Request types that this crate speaks.
+/// The IPROTO request types that this crate supports.
 pub mod request {
-    /// The older of the two calls: its answer carries what a C procedure returned as it is. `CALL` wraps it once more.
+    /// The older call request, whose response carries a C procedure's result unchanged. `CALL` wraps it in another
+    /// array.
     pub const CALL_16: u64 = 6;
     pub const AUTH: u64 = 7;
     pub const CALL: u64 = 10;
@@ -25,25 +26,25 @@ mod key {
     pub const ERROR: u64 = 0x31;
 }
 
-/// Set in an answer's code when it is an error; the rest is the error's number.
+/// Set in the code of an error response; the other bits are the error number.
 const ERROR_FLAG: u64 = 0x8000;
 /// The length before a frame: a marker and four bytes, always written in this form.
 const LENGTH_BYTES: usize = 5;
 const LENGTH_MARKER: u8 = 0xce;
 
-/// A frame as it stands in the inbound buffer.
+/// A frame, borrowed from the inbound buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// The request type, or an answer's code.
+    /// The request type, or the response code.
     pub code: u64,
     pub sync: u64,
     /// The body map; empty when there is none.
     pub body: &'a [u8],
 }
 
-/// The frame at the beginning of `bytes` and how long it is; None when more bytes are needed.
+/// Returns the frame at the start of `bytes` and its length; None if more bytes are needed.
 ///
-/// Errors: `Argument` when the bytes are no frame, `LimitExceeded` when it is longer than `bytes_max`.
+/// Errors: `Argument` if the bytes are not a frame, `LimitExceeded` if it is longer than `bytes_max`.
 pub fn split(bytes: &[u8], bytes_max: usize) -> Result<Option<(Frame<'_>, usize)>> {
     let Some((&marker, rest)) = bytes.split_first() else { return Ok(None) };
     let width = match marker {
@@ -68,20 +69,19 @@ pub fn split(bytes: &[u8], bytes_max: usize) -> Result<Option<(Frame<'_>, usize)
     Ok(Some((parse(content)?, 1 + width + length)))
 }
 
-/// How long the frame at the beginning of `bytes` is, if its length can be read already.
+/// Returns the length of the frame at the start of `bytes`, if its length prefix has arrived.
 pub fn length_ahead(bytes: &[u8]) -> Option<usize> {
     let (&marker, rest) = bytes.split_first()?;
     let length = rest.first_chunk::<4>()?;
     (marker == LENGTH_MARKER).then(|| LENGTH_BYTES + u32::from_be_bytes(*length) as usize)
 }
 
-/// No frame has a longer header.
+/// The maximum length of a frame header.
 pub const HEADER_BYTES_MAX: usize = 64;
 
-/// The header of the frame at the beginning of `bytes`, which are as many as a header can have; its body may not be
-/// there.
+/// Parses only the header of the frame at the start of `bytes`, which must have at least `HEADER_BYTES_MAX` bytes.
 ///
-/// Errors: `Argument` when there is none.
+/// Errors: `Argument` if the header is malformed.
 pub fn header(bytes: &[u8]) -> Result<Frame<'_>> {
     parse(bytes.get(LENGTH_BYTES..).unwrap_or_default()).map(|frame| Frame { body: &[], ..frame })
 }
@@ -124,7 +124,7 @@ pub fn write_call(out: &mut Vec<u8>, sync: u64, function: &str, args: &[u8]) {
     });
 }
 
-/// Appends the request that proves who we are, by the scramble of the password.
+/// Appends an AUTH request with the password's scramble.
 pub fn write_auth(out: &mut Vec<u8>, sync: u64, user: &str, scramble: &[u8]) {
     write(out, request::AUTH, sync, |out| {
         msgpack::write_map_len(out, 2);
@@ -137,7 +137,7 @@ pub fn write_auth(out: &mut Vec<u8>, sync: u64, user: &str, scramble: &[u8]) {
     });
 }
 
-/// Appends an answer that is one object, as a call of a C procedure returns; none for AUTH and PING.
+/// Appends a response with one object, as a C procedure returns; None for AUTH and PING.
 pub fn write_answer(out: &mut Vec<u8>, sync: u64, object: Option<&[u8]>) {
     write(out, 0, sync, |out| {
         let Some(object) = object else { return msgpack::write_map_len(out, 0) };
@@ -148,7 +148,7 @@ pub fn write_answer(out: &mut Vec<u8>, sync: u64, object: Option<&[u8]>) {
     });
 }
 
-/// Appends an answer that is an error.
+/// Appends an error response.
 pub fn write_error(out: &mut Vec<u8>, sync: u64, error: &Error) {
     write(out, ERROR_FLAG | u64::from(error.number()), sync, |out| {
         msgpack::write_map_len(out, 1);
@@ -157,19 +157,19 @@ pub fn write_error(out: &mut Vec<u8>, sync: u64, error: &Error) {
     });
 }
 
-/// What an answer says.
+/// The content of a response frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// What was returned, one object after the other: one from a C procedure, any number from a Lua function.
+    /// The returned objects, concatenated: one from a C procedure, any number from a Lua function.
     Values(&'a [u8]),
-    /// The error's number on the wire and its text.
+    /// The error number and message.
     Error(u32, Cow<'a, str>),
 }
 
 impl<'a> Frame<'a> {
-    /// Reads the frame as an answer.
+    /// Reads the frame as a response.
     ///
-    /// Errors: `Argument` when the body is not one.
+    /// Errors: `Argument` if the body is malformed.
     pub fn answer(&self) -> Result<Answer<'a>> {
         let mut reader = Reader::new(self.body);
         let pairs = if reader.is_empty() { 0 } else { reader.map_len()? };
@@ -181,7 +181,7 @@ impl<'a> Frame<'a> {
                     reader.array_len()?;
                     return Ok(Answer::Values(reader.rest()));
                 }
-                // Tarantool cuts long texts wherever their room ends.
+                // Tarantool truncates long messages, possibly within a character.
                 key::ERROR if is_error => text = reader.str_lossy()?,
                 _ => reader.skip()?,
             }
@@ -206,7 +206,7 @@ impl<'a> Frame<'a> {
 
     /// Reads the body of an AUTH: the user's name and the scramble.
     ///
-    /// Errors: `Unsupported` for another method than ours.
+    /// Errors: `Unsupported` for any method but chap-sha1.
     pub fn auth(&self) -> Result<(&'a str, &'a [u8])> {
         let (mut user, mut scramble) = ("", &[][..]);
         let mut reader = Reader::new(self.body);
@@ -216,7 +216,7 @@ impl<'a> Frame<'a> {
                 key::TUPLE => {
                     let parts = reader.array_len()?;
                     if parts != 2 || reader.str()? != crate::scramble::METHOD {
-                        return Err(Error::new(Code::Unsupported, "only chap-sha1 is understood"));
+                        return Err(Error::new(Code::Unsupported, "only chap-sha1 is supported"));
                     }
                     scramble = read_bytes(reader.raw()?)?;
                 }
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_and_errors_are_told_apart() {
+    fn results_and_errors_are_distinguished() {
         let mut out = Vec::new();
         write_answer(&mut out, 5, Some(&[0xa1, b'x']));
         assert_eq!(whole(&out).answer().unwrap(), Answer::Values(&[0xa1, b'x']));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_read_whose_text_ends_within_a_character() {
+    fn an_error_message_truncated_within_a_character_is_read() {
         let mut out = Vec::new();
         write_error(&mut out, 5, &Error::new(Code::Procedure, "ошибка"));
         let last = out.len() - 1;
@@ -288,8 +288,8 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_the_host_is_read() {
-        // Recorded from Tarantool 2.6.0: a C procedure that returned `[3]`, asked by IPROTO_CALL, which wraps it.
+    fn a_response_recorded_from_tarantool_is_read() {
+        // Recorded from Tarantool 2.6.0: a C procedure that returned `[3]`, called with IPROTO_CALL, which wraps it.
         let bytes = [
             0xce, 0, 0, 0, 0x21, 0x83, 0x00, 0xce, 0, 0, 0, 0, 0x01, 0xcf, 0, 0, 0, 1, 0, 0, 0, 2, 0x05, 0xce, 0, 0, 0,
             0x4e, 0x81, 0x30, 0xdd, 0, 0, 0, 1, 0x91, 0x91, 0x03,
@@ -308,7 +308,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_frame_or_refused_or_wait_for_more(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn arbitrary_bytes_never_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             if let Ok(Some((frame, len))) = split(&bytes, 64) {
                 prop_assert!(len <= bytes.len());
                 let _ = (frame.answer(), frame.call(), frame.auth());
@@ -316,7 +316,7 @@ mod tests {
         }
 
         #[test]
-        fn a_frame_cut_anywhere_waits_for_the_rest(cut in 0usize..40, sync: u64) {
+        fn an_incomplete_frame_waits_for_more_bytes(cut in 0usize..40, sync: u64) {
             let mut out = Vec::new();
             write_call(&mut out, sync, "f", &[0x90]);
             let cut = cut.min(out.len() - 1);

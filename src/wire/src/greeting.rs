@@ -7,12 +7,12 @@ use model::{Code, Error, Result};
 
 pub const GREETING_BYTES: usize = 128;
 const LINE_BYTES: usize = GREETING_BYTES / 2;
-/// The salt that is sent; only the first 20 bytes count.
+/// The length of the salt that is sent; only the first 20 bytes are used.
 const SALT_BYTES: usize = 32;
 /// Connectors look for this word and for a version they know.
 const BANNER: &str = "Tarantool 2.6.0 (Binary) 00000000-0000-0000-0000-000000000000";
 
-/// The greeting of a server whose salt is `random`.
+/// Builds the greeting of a server whose salt is `random`.
 pub fn write(random: &[u8; SALT_BYTES]) -> [u8; GREETING_BYTES] {
     let mut greeting = [b' '; GREETING_BYTES];
     greeting[..BANNER.len()].copy_from_slice(BANNER.as_bytes());
@@ -30,11 +30,11 @@ pub fn effective_salt(random: &[u8; SALT_BYTES]) -> Scramble {
     salt
 }
 
-/// The salt of a server's greeting.
+/// Extracts the salt from a server's greeting.
 ///
 /// Errors: `Unreachable` when it is not an IPROTO server.
 pub fn read(greeting: &[u8; GREETING_BYTES]) -> Result<Scramble> {
-    let foreign = || Error::new(Code::Unreachable, "what answers there does not speak IPROTO");
+    let foreign = || Error::new(Code::Unreachable, "the server at that address does not speak IPROTO");
     let (banner, salt) = greeting.split_at(LINE_BYTES);
     if !banner.starts_with(b"Tarantool ") {
         return Err(foreign());
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn another_server_is_told_apart() {
+    fn a_greeting_of_another_protocol_is_refused() {
         let mut http = [b' '; GREETING_BYTES];
         http[..8].copy_from_slice(b"HTTP/1.1");
         assert_eq!(read(&http).unwrap_err().code, Code::Unreachable);

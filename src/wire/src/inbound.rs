@@ -1,29 +1,29 @@
-//! The bytes that arrived and have not been read as frames yet.
+//! A connection's receive buffer, which splits incoming bytes into frames.
 
 use crate::FRAME_BYTES_MAX;
 use crate::frame::{self, Frame};
 use model::Result;
 
-/// The space that is made for one read of the socket.
+/// The space reserved for one read from the socket.
 const READ_BYTES: usize = 64 << 10;
-/// A buffer that a large frame has stretched beyond this is given back when it is empty.
+/// A buffer that has grown beyond this is freed once it is empty.
 const KEEP_BYTES_MAX: usize = 1 << 20;
 
-/// A buffer of one connection: the socket fills it at the end, frames leave it at the beginning.
+/// The receive buffer of one connection: the socket appends to it, and frames are consumed from its start.
 pub struct Inbound {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
     frame_bytes_max: usize,
-    /// What is still to come of a frame that was too large.
+    /// The remaining bytes of an oversized frame, to be discarded.
     unwanted: usize,
 }
 
-/// What a connection brought.
+/// The next item received on a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Arrival<'a> {
     Frame(Frame<'a>),
-    /// A frame of this many bytes, more than are taken: it is discarded as it comes.
+    /// A frame whose size in `bytes` exceeds the limit. It is discarded as it arrives.
     TooLarge {
         sync: u64,
         bytes: usize,
@@ -37,12 +37,12 @@ impl Default for Inbound {
 }
 
 impl Inbound {
-    /// `frame_bytes_max` bounds what the other side can make this one keep.
+    /// `frame_bytes_max` limits how much the peer can make this side buffer.
     pub fn new(frame_bytes_max: usize) -> Self {
         Self { bytes: Vec::new(), start: 0, end: 0, frame_bytes_max, unwanted: 0 }
     }
 
-    /// Where the next bytes of the socket go: at least one, more when a large frame is on its way.
+    /// Returns the free space to read into: never empty, and larger if a large frame is arriving.
     pub fn room(&mut self) -> &mut [u8] {
         let waiting = self.end - self.start;
         if waiting == 0 {
@@ -63,13 +63,13 @@ impl Inbound {
         &mut self.bytes[self.end..]
     }
 
-    /// Says that `count` bytes were put into `room`.
+    /// Records that `count` bytes were read into `free_space`.
     pub fn filled(&mut self, count: usize) {
-        assert!(count <= self.bytes.len() - self.end, "more bytes were read than there was room");
+        assert!(count <= self.bytes.len() - self.end, "more bytes were read than there was space for");
         self.end += count;
     }
 
-    /// How long the frame at the beginning is; 0 while that is not known.
+    /// Returns the length of the first buffered frame; 0 if it is not known yet.
     fn length_ahead(&self) -> usize {
         frame::length_ahead(&self.bytes[self.start..self.end]).unwrap_or(0)
     }
@@ -78,9 +78,9 @@ impl Inbound {
         self.length_ahead() > self.frame_bytes_max
     }
 
-    /// The next whole frame, or that it is too large; None when more bytes are needed.
+    /// Returns the next complete frame, or reports an oversized one; None if more bytes are needed.
     ///
-    /// Errors: `Argument` when the bytes are no frame; the connection is of no use then.
+    /// Errors: `Argument` if the bytes are not a frame; the connection is then unusable.
     pub fn arrival(&mut self) -> Result<Option<Arrival<'_>>> {
         self.skip_unwanted();
         if !self.is_too_large() {
@@ -102,9 +102,9 @@ impl Inbound {
         self.unwanted -= skipped;
     }
 
-    /// The next whole frame; None when more bytes are needed.
+    /// Returns the next complete frame; None if more bytes are needed.
     ///
-    /// Errors: those of `frame::split`; the connection is of no use after one.
+    /// Errors: those of `frame::split`; the connection is then unusable.
     pub fn frame(&mut self) -> Result<Option<Frame<'_>>> {
         let Some((frame, len)) = frame::split(&self.bytes[self.start..self.end], self.frame_bytes_max)? else {
             return Ok(None);
@@ -113,7 +113,7 @@ impl Inbound {
         Ok(Some(frame))
     }
 
-    /// The next bytes before any frame, as a greeting is.
+    /// Takes `N` unframed bytes, such as the greeting.
     pub fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
         let bytes = self.bytes[self.start..self.end].first_chunk().copied()?;
         self.start += N;
@@ -127,7 +127,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_frame_that_is_too_large_is_thrown_away_alone() {
+    fn an_oversized_frame_is_discarded_without_affecting_others() {
         const LIMIT: usize = 1 << 20;
         let mut stream = Vec::new();
         for (sync, size) in [(1, 10), (2, LIMIT + 1), (3, 10), (4, 5 * LIMIT), (5, LIMIT / 2)] {
@@ -139,10 +139,10 @@ mod tests {
             let mut inbound = Inbound::new(LIMIT);
             let (mut rest, mut came) = (&stream[..], Vec::new());
             while !rest.is_empty() {
-                let room = inbound.room();
-                assert!(room.len() <= 2 * LIMIT, "no memory is taken for it");
-                let count = room.len().min(piece).min(rest.len());
-                room[..count].copy_from_slice(&rest[..count]);
+                let space = inbound.room();
+                assert!(space.len() <= 2 * LIMIT, "no memory is taken for it");
+                let count = space.len().min(piece).min(rest.len());
+                space[..count].copy_from_slice(&rest[..count]);
                 rest = &rest[count..];
                 inbound.filled(count);
                 while let Some(arrival) = inbound.arrival().unwrap() {
@@ -158,7 +158,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_out_whole_however_they_arrive(
+        fn frames_are_reassembled_from_reads_of_any_size(
             sizes in proptest::collection::vec(0usize..200_000, 1..8),
             piece in 1usize..100_000,
         ) {
@@ -172,9 +172,9 @@ mod tests {
             let mut rest = &stream[..];
             let mut next = 0;
             while next < sizes.len() {
-                let room = inbound.room();
-                let count = room.len().min(piece).min(rest.len());
-                room[..count].copy_from_slice(&rest[..count]);
+                let space = inbound.room();
+                let count = space.len().min(piece).min(rest.len());
+                space[..count].copy_from_slice(&rest[..count]);
                 rest = &rest[count..];
                 inbound.filled(count);
                 while let Some(frame) = inbound.frame().unwrap() {

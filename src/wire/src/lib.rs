@@ -1,9 +1,8 @@
-//! The wire: IPROTO between instances as plain code, without sockets, clock or fibers.
+//! The IPROTO protocol between instances, without sockets, clock or fibers; the `module` crate adds those.
 //!
-//! `frame` writes requests and takes answers apart, `inbound` and `outbound` are the two buffers of a connection,
-//! `greeting` and `scramble` the handshake, `message` structures as arguments, `batch` the array of operations that
-//! travels as one call, `parts` what is too large for one, `slots` what is under way, and `verifier` what stands for a password. `module` adds sockets and
-//! fibers to them.
+//! `frame` encodes and decodes requests and responses, and `inbound` and `outbound` buffer them. `greeting` and
+//! `scramble` implement the handshake, and `verifier` password hashes. `message` serialises structures, `batch` packs
+//! many operations into one call, `parts` splits large requests, and `slots` tracks requests in flight.
 
 pub mod batch;
 pub mod frame;
@@ -16,5 +15,5 @@ pub mod scramble;
 pub mod slots;
 pub mod verifier;
 
-/// A request or an answer can not be larger. Both ends keep whole frames in memory.
+/// The maximum size of a request or a response. Both ends keep whole frames in memory.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;

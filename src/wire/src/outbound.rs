@@ -1,16 +1,17 @@
-//! The frames that wait to be written: urgent ones first, whole frames only, in few large pieces.
+//! A connection's send buffer. It sends urgent frames first, never interleaves frames, and groups them into large
+//! writes.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
-/// A chunk takes frames until it is this large; one larger frame has a chunk of its own.
+/// Frames are appended to a chunk until it reaches this size.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks that are handed to the socket at once.
+/// The maximum number of chunks in one write to the socket.
 pub const SLICES_MAX: usize = 16;
 /// Empty chunks that are kept for reuse.
 const SPARE_MAX: usize = 4;
 
-/// Which frames overtake others. Frames of one priority stay in order.
+/// The send priority of a frame. Frames of one priority stay in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
     /// Raft's messages.
@@ -18,7 +19,7 @@ pub enum Priority {
     Normal,
 }
 
-/// Numbers chunks in the order in which they were begun.
+/// The sequence number of a chunk, in order of creation.
 pub type ChunkId = u64;
 
 struct Chunk {
@@ -29,7 +30,7 @@ struct Chunk {
 /// The outbound buffer of one connection.
 #[derive(Default)]
 pub struct Outbound {
-    /// A chunk of which some bytes are written, and how many: it goes on before all others.
+    /// A partly written chunk and its written length. It is finished before any other.
     begun: Option<(Chunk, usize)>,
     urgent: VecDeque<Chunk>,
     normal: VecDeque<Chunk>,
@@ -39,7 +40,7 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Bytes that wait.
+    /// Returns the number of bytes waiting to be written.
     pub fn len_bytes(&self) -> usize {
         self.bytes
     }
@@ -66,7 +67,7 @@ impl Outbound {
         chunk.id
     }
 
-    /// The bytes to write next, in order. After writing, `written` must be told.
+    /// Fills `slices` with the bytes to write next and returns their count. Call `on_written` after the write.
     pub fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
         let begun = self.begun.iter().map(|(chunk, written)| &chunk.bytes[*written..]);
         let rest = self.urgent.iter().chain(&self.normal).map(|chunk| &chunk.bytes[..]);
@@ -78,7 +79,7 @@ impl Outbound {
         count
     }
 
-    /// Says that the first `count` bytes of `slices` are written.
+    /// Records that the first `count` bytes of `slices` were written.
     pub fn written(&mut self, mut count: usize) {
         assert!(count <= self.bytes, "more bytes were written than waited");
         self.bytes -= count;
@@ -105,8 +106,8 @@ impl Outbound {
         }
     }
 
-    /// Whether no byte of the chunk has been handed to the socket: its frames are certain to be unknown to the other
-    /// side when the connection breaks.
+    /// Whether no byte of the chunk has been written, so that the peer cannot have seen its frames if the connection
+    /// breaks.
     pub fn is_unwritten(&self, id: ChunkId) -> bool {
         self.urgent.iter().chain(&self.normal).any(|chunk| chunk.id == id)
     }
@@ -146,7 +147,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_byte_leaves_once_and_frames_of_a_priority_stay_in_order(
+        fn every_byte_is_written_once_and_frames_of_a_priority_stay_in_order(
             frames in proptest::collection::vec((any::<bool>(), 1usize..40_000), 1..30),
             limits in proptest::collection::vec(1usize..100_000, 1..10),
         ) {

@@ -1,25 +1,25 @@
-//! Requests that are too large for one frame: the same call once for each part, in order. The last one is answered with
-//! what the whole returns.
+//! Splits a large request into parts, sent in order as calls of the same function. The response to the last part is the
+//! result of the whole request.
 //!
-//! The arguments of a part are `[head, bytes]`. The head is an extension of MessagePack, with which no other arguments
-//! begin: whose request it is, its length, and where the part stands in it, each a number of eight bytes.
+//! The arguments of a part are `[head, bytes]`. The head is a MessagePack extension that no other arguments begin with.
+//! It has four eight-byte numbers: the sender, the request number, the total length, and the part's offset.
 
 use model::msgpack::{Reader, write_array_len, write_bin, write_ext};
 use model::{Code, Error, Result};
 use std::collections::HashMap;
 
-/// The size of a part; a request that is not longer travels whole. While one is being written, nothing overtakes it:
-/// neither Raft's messages nor the leases of masters.
+/// The size of a part; a request up to this size is sent whole. Nothing can overtake a part while it is being written,
+/// not even Raft messages or master leases.
 pub const PART_BYTES: usize = 4 << 20;
-/// The size of the largest request: MessagePack has no longer strings.
+/// The maximum size of a request, which is that of a MessagePack string.
 pub const REQUEST_BYTES_MAX: usize = u32::MAX as usize;
 
 const EXT_TYPE: i8 = 112;
 const HEAD_BYTES: usize = 32;
-/// How the arguments of a part begin: an array of two, and an extension of `HEAD_BYTES`.
+/// The prefix of a part's arguments: an array of two, and an extension of `HEAD_BYTES`.
 const MARK: [u8; 4] = [0x92, 0xc7, HEAD_BYTES as u8, EXT_TYPE as u8];
 
-/// Names a request: its sender by a random number, and the sender's count.
+/// Identifies a request by its sender's random id and a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
     pub sender: u64,
@@ -35,16 +35,16 @@ pub struct Part<'a> {
     pub bytes: &'a [u8],
 }
 
-/// The parts of a request's arguments.
+/// Splits a request's arguments into parts.
 pub fn split(request: RequestId, args: &[u8]) -> impl ExactSizeIterator<Item = Part<'_>> {
     let part = move |(at, bytes): (usize, _)| Part { request, total: args.len(), offset: at * PART_BYTES, bytes };
     args.chunks(PART_BYTES).enumerate().map(part)
 }
 
 impl<'a> Part<'a> {
-    /// The part that these arguments are; None when they are a request of their own.
+    /// Parses call arguments as a part; None if they are an ordinary request.
     ///
-    /// Errors: `Argument` when it is broken.
+    /// Errors: `Argument` if the part is malformed.
     #[inline]
     pub fn read(args: &'a [u8]) -> Result<Option<Self>> {
         if args.starts_with(&MARK) { Self::read_marked(args).map(Some) } else { Ok(None) }
@@ -74,24 +74,23 @@ impl<'a> Part<'a> {
 }
 
 fn broken() -> Error {
-    Error::new(Code::Argument, "a part of a request can not be read")
+    Error::new(Code::Argument, "a part of a request cannot be read")
 }
 
-/// Requests of which some parts are there.
+/// Reassembles requests from their parts.
 #[derive(Default)]
 pub struct Requests {
     begun: HashMap<RequestId, Vec<u8>>,
 }
 
 impl Requests {
-    /// Takes a part, and returns the request with its last one.
+    /// Adds a part, and returns the whole request if this was its last part.
     ///
-    /// Errors: `NotReady` when a part before it is missing, `Storage` when there is no memory; the request is
-    /// forgotten.
+    /// Errors: `NotReady` if an earlier part is missing, `Storage` if memory runs out. The request is then dropped.
     pub fn take(&mut self, part: &Part<'_>) -> Result<Option<Vec<u8>>> {
         let mut bytes = self.begun.remove(&part.request).unwrap_or_default();
         if bytes.len() != part.offset {
-            return Err(Error::new(Code::NotReady, "a request has arrived in part: the rest of it came too late"));
+            return Err(Error::new(Code::NotReady, "a large request is incomplete: one of its parts arrived too late"));
         }
         bytes.try_reserve_exact(part.total - part.offset).map_err(|_| {
             let message = format!("there is no memory for a request of {} MiB", part.total >> 20);
@@ -105,12 +104,12 @@ impl Requests {
         Ok(None)
     }
 
-    /// How much of a request is there; None when it is not under way.
+    /// Returns the number of bytes received of a request; None if it is not in progress.
     pub fn received(&self, request: RequestId) -> Option<usize> {
         self.begun.get(&request).map(Vec::len)
     }
 
-    /// Forgets a request whose rest does not come.
+    /// Drops a request whose remaining parts did not arrive.
     pub fn forget(&mut self, request: RequestId) {
         self.begun.remove(&request);
     }
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_put_together_with_its_last_part() {
+    fn a_request_is_reassembled_when_its_last_part_arrives() {
         let args: Vec<u8> = (0..2 * PART_BYTES + 5).map(|at| at as u8).collect();
         let other = RequestId { number: 8, ..ID };
         let (first, second) = (sent(ID, &args), sent(other, &args[..PART_BYTES + 1]));
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_with_a_gap_is_forgotten() {
+    fn a_request_with_a_gap_is_dropped() {
         let parts = sent(ID, &vec![0; 3 * PART_BYTES]);
         let mut requests = Requests::default();
         requests.take(&Part::read(&parts[0]).unwrap().unwrap()).unwrap();
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn other_arguments_are_no_part() {
+    fn ordinary_arguments_are_not_parsed_as_a_part() {
         for args in [&[0x90][..], &[0x92, 1, 2], &[0x92, 0xc7, 3, 112, 0, 0, 0, 1], &[]] {
             assert_eq!(Part::read(args), Ok(None));
         }

@@ -15,7 +15,7 @@ fn sha1(parts: &[&[u8]]) -> Scramble {
     hasher.finalize().into()
 }
 
-/// What a client that knows `password` answers to `salt`:
+/// Computes a client's response to `salt`:
 /// `sha1(password) xor sha1(salt, sha1(sha1(password)))`.
 pub fn scramble(password: &str, salt: &Scramble) -> Scramble {
     let once = sha1(&[password.as_bytes()]);
@@ -24,7 +24,7 @@ pub fn scramble(password: &str, salt: &Scramble) -> Scramble {
     answer
 }
 
-/// Whether `answer` proves knowledge of `password`. Takes the same time wherever the two differ.
+/// Whether `answer` proves knowledge of `password`. The comparison takes constant time.
 pub fn verify(password: &str, salt: &Scramble, answer: &[u8]) -> bool {
     let expected = scramble(password, salt);
     if answer.len() != expected.len() {

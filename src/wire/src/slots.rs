@@ -1,10 +1,10 @@
-//! What is under way, by a number that travels with it and comes back with the answer.
+//! A table of requests in flight, indexed by a key that is sent with the request and returned with the response.
 //!
-//! A key names a slot and the generation of its tenant, so that an answer that comes after its tenant left finds
-//! nothing. Deadlines are looked up by a scan that happens only when the earliest known one has passed: a call that is
-//! answered in time costs no timer and no heap.
+//! A key combines a slot index with the slot's generation, so a response that arrives after its entry was removed finds
+//! nothing. Deadlines are found by a scan that runs only when the earliest known one has passed, so a call that
+//! completes in time needs no timer and no heap.
 
-/// Never 0, so that 0 can mean that no fiber waits.
+/// A slot's generation and index. Never 0, so that 0 can mean that no fiber waits.
 pub type Key = u64;
 
 struct Slot<T> {
@@ -12,20 +12,20 @@ struct Slot<T> {
     tenant: Option<T>,
 }
 
-/// A bounded set of tenants.
+/// A generational slot map with a fixed capacity.
 pub struct Slots<T> {
     slots: Vec<Slot<T>>,
     free: Vec<u32>,
     capacity: usize,
 }
 
-fn key(generation: u32, place: u32) -> Key {
-    u64::from(generation) << 32 | u64::from(place)
+fn key(generation: u32, index: u32) -> Key {
+    u64::from(generation) << 32 | u64::from(index)
 }
 
 impl<T> Slots<T> {
     pub fn new(capacity: usize) -> Self {
-        assert!(capacity < u32::MAX as usize, "places are numbered by 32 bits");
+        assert!(capacity < u32::MAX as usize, "slot indexes have 32 bits");
         Self { slots: Vec::new(), free: Vec::new(), capacity }
     }
 
@@ -41,12 +41,12 @@ impl<T> Slots<T> {
         self.len() == self.capacity
     }
 
-    /// Gives `tenant` a slot; gives it back when all are taken.
+    /// Stores `tenant` in a free slot; returns it as the error if all slots are taken.
     pub fn insert(&mut self, tenant: T) -> Result<Key, T> {
-        if let Some(place) = self.free.pop() {
-            let slot = &mut self.slots[place as usize];
+        if let Some(index) = self.free.pop() {
+            let slot = &mut self.slots[index as usize];
             slot.tenant = Some(tenant);
-            return Ok(key(slot.generation, place));
+            return Ok(key(slot.generation, index));
         }
         if self.slots.len() == self.capacity {
             return Err(tenant);
@@ -61,14 +61,14 @@ impl<T> Slots<T> {
     }
 
     pub fn remove(&mut self, key: Key) -> Option<T> {
-        let place = key as u32;
-        let slot = self.slots.get_mut(place as usize)?;
+        let index = key as u32;
+        let slot = self.slots.get_mut(index as usize)?;
         if slot.generation != (key >> 32) as u32 {
             return None;
         }
         let tenant = slot.tenant.take()?;
         slot.generation = slot.generation.checked_add(1).unwrap_or(1);
-        self.free.push(place);
+        self.free.push(index);
         Some(tenant)
     }
 
@@ -84,7 +84,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_late_answer_finds_nobody() {
+    fn a_stale_key_finds_nothing() {
         let mut slots = Slots::new(1);
         let first = slots.insert("first").unwrap();
         assert!(slots.is_full());

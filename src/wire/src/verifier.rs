@@ -1,4 +1,4 @@
-//! What a server keeps in place of a password.
+//! Password verifiers: the hashes that a server stores instead of a password.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -7,18 +7,18 @@ use model::{Code, Error, Result, Verifier};
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
-/// How often PBKDF2 runs its function, as PostgreSQL does by default: 2 ms.
+/// The PBKDF2 iteration count, PostgreSQL's default. It takes about 2 ms.
 const ROUNDS: u32 = 4096;
 pub const SALT_BYTES: usize = 16;
 const SCRAM: &str = "SCRAM-SHA-256";
 const CHAP: &str = "chap-sha1";
 
-/// Both verifiers of a password. Takes milliseconds: not for the tx thread.
+/// Computes both verifiers of a password. Takes milliseconds, so do not call it on the tx thread.
 ///
 /// Errors: `Internal`, which no password causes.
 pub fn of_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Verifier> {
     let broken = |_| Error::internal("HMAC refuses a key");
-    // As in PostgreSQL, a password that is no UTF-8, or that SASLprep (RFC 4013) refuses, counts byte for byte.
+    // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
     let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
     let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
     let salted = pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared, salt, ROUNDS);
@@ -35,22 +35,22 @@ pub fn of_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Verifier>
     })
 }
 
-/// Tarantool's own: `base64(sha1(sha1(password)))`.
+/// Returns Tarantool's password hash: `base64(sha1(sha1(password)))`.
 pub fn chap_sha1(password: impl AsRef<[u8]>) -> String {
     use sha1::Digest;
     BASE64_STANDARD.encode(Sha1::digest(Sha1::digest(password)))
 }
 
-/// The text that `ready_made` reads.
+/// Formats a verifier as the string that `parse_verifier` reads.
 pub fn written(verifier: &Verifier) -> String {
     let chap = verifier.chap_sha1.iter().map(|hash| format!("{CHAP}${hash}"));
     chap.chain(verifier.scram_sha_256.clone()).collect::<Vec<_>>().join(",")
 }
 
-/// A verifier that somebody has made already: `chap-sha1$<hash>`, `SCRAM-SHA-256$...`, or both with a comma between them.
-/// None for what is a password.
+/// Parses a precomputed verifier: `chap-sha1$<hash>`, `SCRAM-SHA-256$...`, or both separated by a comma. Returns None
+/// if the string is a plain password.
 ///
-/// Errors: `InvalidStatement` for one that is broken.
+/// Errors: `InvalidStatement` for a malformed verifier.
 pub fn ready_made(text: &str) -> Result<Option<Verifier>> {
     if !text.starts_with(&format!("{CHAP}$")) && !text.starts_with(&format!("{SCRAM}$")) {
         return Ok(None);
@@ -61,7 +61,7 @@ pub fn ready_made(text: &str) -> Result<Option<Verifier>> {
             Some((CHAP, hash)) if decodes_to(hash, 20) => verifier.chap_sha1 = Some(hash.to_owned()),
             Some((SCRAM, rest)) if is_scram(rest) => verifier.scram_sha_256 = Some(part.to_owned()),
             _ => {
-                let message = "the password begins like a ready verifier and is none";
+                let message = "the password looks like a verifier but is malformed";
                 return Err(Error::new(Code::InvalidStatement, message)
                     .with_hint("a verifier is chap-sha1$<hash> or SCRAM-SHA-256$<rounds>:<salt>$<key>:<key>"));
             }
@@ -94,7 +94,7 @@ mod tests {
 
     /// PostgreSQL 15 accepts this verifier of "pencil", and Tarantool 2.6 has this hash of it.
     #[test]
-    fn verifiers_are_those_of_the_servers() {
+    fn verifiers_match_postgresql_and_tarantool() {
         let salt = [87, 109, 163, 106, 21, 188, 77, 226, 66, 235, 197, 138, 116, 32, 31, 187];
         let verifier = of_password(b"pencil", &salt).unwrap();
         assert_eq!(verifier.chap_sha1.as_deref(), Some("dhS+WGNsgQqdiXClCzsqeEUEE+Q="));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_like_a_verifier_is_one_or_refused() {
+    fn malformed_verifiers_are_refused() {
         assert_eq!(ready_made("chap").unwrap(), None);
         for broken in ["chap-sha1$", "chap-sha1$abc", "SCRAM-SHA-256$4096:x$y:z", "SCRAM-SHA-256$"] {
             assert_eq!(ready_made(broken).unwrap_err().code, Code::InvalidStatement, "{broken}");

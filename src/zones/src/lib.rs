@@ -1,7 +1,7 @@
 //! Named time zones for SQL and schedules.
 //!
-//! Governments change the rules several times a year, more often than a database is upgraded. So the module offers the
-//! machine's tzdata to [`install`] at its start, and the copy that is compiled in serves where that is older or missing.
+//! Time zone rules change several times a year, more often than a database is upgraded. So the module passes the
+//! machine's tzdata to [`install`] at startup, and the compiled-in copy is used if that is older or missing.
 
 mod zone;
 
@@ -20,7 +20,7 @@ static INSTALLED: OnceLock<Database> = OnceLock::new();
 #[derive(Debug)]
 pub struct Database {
     version: String,
-    /// By their names in lower case.
+    /// The zones by their lower-case names.
     zones: BTreeMap<String, (String, tz::TimeZone)>,
 }
 
@@ -43,8 +43,8 @@ impl Database {
     }
 }
 
-/// The year and the letters of a version such as `2026f` or `2026f-rearguard`, in the order of releases: `z` comes before
-/// `za`.
+/// Parses a version such as `2026f` or `2026f-rearguard` into its year and letters, which sort in release order: `z`
+/// comes before `za`.
 fn release(version: &str) -> Option<(u16, &str)> {
     let (year, rest) = version.split_at_checked(4)?;
     Some((year.parse().ok()?, rest.split(|c: char| !c.is_ascii_lowercase()).next()?))
@@ -60,7 +60,7 @@ fn defined_name(line: &str) -> Option<&str> {
     }
 }
 
-/// Makes a database the one of this process. Only the first call has an effect, so that one process has one set of rules.
+/// Sets the process-wide database. Only the first call has an effect, so that the rules never change within a process.
 pub fn install(database: Database) {
     let _ = INSTALLED.set(database);
 }
@@ -70,14 +70,14 @@ pub fn version() -> &'static str {
     INSTALLED.get().map_or(BUILT_IN_VERSION, |database| &database.version)
 }
 
-/// The zone with this name, in any case.
+/// Finds a zone by name, ignoring case.
 pub fn find(name: &str) -> Option<Zone> {
     let installed = INSTALLED.get().and_then(|database| database.zones.get(&name.to_ascii_lowercase()));
     let built_in = || TZ_VARIANTS.iter().find(|known| known.name().eq_ignore_ascii_case(name));
     installed.map(|(_, rules)| Zone::Installed(rules)).or_else(|| built_in().copied().map(Zone::BuiltIn))
 }
 
-/// All names, for hints. Some come twice.
+/// Returns all zone names, for hints. Some appear twice.
 pub fn names() -> impl Iterator<Item = &'static str> + Clone {
     let installed = INSTALLED.get().into_iter().flat_map(|database| database.zones.values());
     installed.map(|(name, _)| name.as_str()).chain(TZ_VARIANTS.iter().map(|known| known.name()))
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn installed_rules_give_what_the_same_built_in_rules_give() {
+    fn installed_and_built_in_rules_give_the_same_offsets() {
         let database = Box::leak(Box::new(database("2999a").unwrap()));
         let (installed, built_in) = (Zone::Installed(&database.zones["c"].1), find("europe/berlin").unwrap());
         let first = NaiveDate::from_ymd_opt(2024, 1, 1).unwrap().and_hms_opt(0, 0, 0).unwrap();

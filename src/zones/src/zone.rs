@@ -1,9 +1,9 @@
-//! A time zone for `chrono`, with rules from either source.
+//! A time zone for `chrono`, with either built-in or installed rules.
 
 use chrono::{FixedOffset, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
 
-/// No offset is as large, and no zone changes its offset twice within two days.
+/// One day in seconds. Every offset is smaller, and no zone changes its offset twice within two days.
 const DAY_S: i64 = 24 * 60 * 60;
 
 /// A named time zone.
@@ -34,7 +34,7 @@ fn offset_at(rules: &tz::TimeZone, unix_s: i64) -> FixedOffset {
     local.and_then(|local| FixedOffset::east_opt(local.ut_offset())).unwrap_or(Utc.fix())
 }
 
-/// The offsets with which clocks show a time: none in a gap, two in a repeated hour.
+/// Returns the possible offsets of a local time: none in a gap, two in a repeated hour.
 fn offsets_of(rules: &tz::TimeZone, local_s: i64) -> MappedLocalTime<FixedOffset> {
     let (before, after) = (offset_at(rules, local_s - DAY_S), offset_at(rules, local_s + DAY_S));
     let applies = |offset: FixedOffset| offset_at(rules, local_s - i64::from(offset.local_minus_utc())) == offset;

@@ -1,19 +1,19 @@
-//! The documentation must know what the code knows: every crate has its chapter, every error code its line.
+//! Checks the documentation against the code: every crate has a chapter, and every error code a line.
 
 use crate::{Finding, Source};
 use model::Code;
 use std::collections::BTreeSet;
 
-/// The crates: folders of `src/` that hold one.
+/// Returns the names of the crates in `src/`.
 pub fn rooms(sources: &[Source]) -> BTreeSet<&str> {
     sources
         .iter()
         .filter_map(|s| s.path.strip_prefix("src/")?.strip_suffix("/Cargo.toml"))
-        .filter(|room| !room.contains('/'))
+        .filter(|name| !name.contains('/'))
         .collect()
 }
 
-/// What `picodata --version` says must be the version of the crates.
+/// Checks that `picodata --version` reports the version of the crates.
 fn check_version(sources: &[Source]) -> Option<Finding> {
     let text = |path: &str| sources.iter().find(|s| s.path == path).map_or("", |s| &s.text);
     let version = text("Cargo.toml").lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
@@ -25,11 +25,11 @@ fn check_version(sources: &[Source]) -> Option<Finding> {
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_version(sources));
     let missing = |path: &str, what: String| Finding { path: path.to_owned(), line: 1, what };
-    for room in rooms(sources) {
-        // A large crate has a chapter a part: crate-part.md.
-        let (whole, part) = (format!("docs/architecture/{room}.md"), format!("docs/architecture/{room}-"));
+    for name in rooms(sources) {
+        // A large crate has one chapter per part: crate-part.md.
+        let (whole, part) = (format!("docs/architecture/{name}.md"), format!("docs/architecture/{name}-"));
         if !sources.iter().any(|s| s.path == whole || s.path.starts_with(&part)) {
-            findings.push(missing(&whole, "the room's chapter is missing".into()));
+            findings.push(missing(&whole, "the crate's chapter is missing".into()));
         }
     }
     let path = "docs/errors.md";

@@ -1,5 +1,5 @@
-//! The functions that users and instances call stand in one list, `src/module/src/functions.rs`; what else names them must agree:
-//! the trampolines, the Lua table that `picodata.help()` prints, and the documentation.
+//! Checks that the list of callable functions, `src/module/src/functions.rs`, agrees with the trampolines, the Lua
+//! table that `picodata.help()` prints, and the documentation.
 
 use crate::{Finding, Source};
 use std::collections::BTreeSet;
@@ -10,11 +10,11 @@ const FACADE: &str = "lua/picodata/facade.lua";
 const PACKAGE: &str = "picodata.";
 const PEERS: &str = "picodata.peer.";
 
-/// Users call these from Lua only: one makes the process an instance, the other prints the Lua table.
+/// Functions that exist only in Lua: one starts the instance, the other prints the Lua table.
 const LUA_ONLY: &str = "start";
 const NOT_IN_HELP: &str = "help";
 
-/// What stands in quotes after each `start`, below `picodata.`.
+/// Returns the quoted string after each `start`, without the prefix `picodata.`.
 fn quoted<'a>(text: &'a str, start: &str, quote: char) -> BTreeSet<&'a str> {
     let names = text.match_indices(start).filter_map(|(at, _)| text[at + start.len()..].split(quote).next());
     names.map(|name| name.strip_prefix(PACKAGE).unwrap_or(name)).collect()
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_functions_that_are_not_everywhere() {
+    fn finds_functions_missing_from_a_list() {
         let mut sources = [
             source(LIST, "(\"picodata.start\", a),\n(\"picodata.crud.get\", a),\n(\"picodata.sql\", b),"),
             source("src/module/src/a.rs", "const DOOR: &str = \"picodata.peer.join\";"),

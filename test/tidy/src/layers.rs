@@ -1,10 +1,10 @@
-//! The folders of the module import only what stands below them.
+//! Checks that each folder of the module imports only from lower layers.
 
 use crate::{Finding, Source};
 
 const MODULE: &str = "src/module/src/";
 
-/// From the top to the bottom; `src/module/src/lib.rs` says what each is for.
+/// The layers from top to bottom; `src/module/src/lib.rs` describes each.
 const LAYERS: [&str; 22] = [
     "lib",
     "functions",
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_what_points_up_and_nothing_else() {
+    fn reports_only_imports_from_higher_layers() {
         let down = "use crate::host::Event;\nuse crate::storage::rows;\n// See crate::router.\n";
         assert_eq!(findings("src/module/src/storage/mod.rs", down), [""; 0]);
         assert_eq!(findings("src/module/src/storage/mod.rs", "use crate::router;"), ["router stands above storage"]);

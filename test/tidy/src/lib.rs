@@ -1,7 +1,7 @@
-//! The style that no compiler checks, as a test: `cargo test --package picodata-tidy`.
+//! Style checks that no compiler makes, run as a test: `cargo test --package picodata-tidy`.
 //!
-//! In come the files that git tracks; out goes a list of what breaks a rule, with file and line. The rules are few and
-//! mechanical; each has its reason beside it.
+//! It reads the files that git tracks and lists the rule violations with file and line. The rules are few and
+//! mechanical, and each has its reason in a comment.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,13 +20,13 @@ pub struct Source {
 }
 
 impl Source {
-    /// What follows the last dot of the name, or nothing.
+    /// Returns the file name's extension, or an empty string.
     pub fn extension(&self) -> &str {
         Path::new(&self.path).extension().and_then(|e| e.to_str()).unwrap_or("")
     }
 }
 
-/// One broken rule.
+/// One rule violation.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Finding {
     pub path: String,
@@ -60,7 +60,7 @@ pub fn sources() -> std::io::Result<Vec<Source>> {
         .output()?;
     let mut sources = Vec::new();
     for path in String::from_utf8_lossy(&list.stdout).lines() {
-        // A file that is deleted but not yet from the index, or not text, has no style to check.
+        // Skip binary files, and files that are deleted but still in the index.
         if let Ok(text) = std::fs::read_to_string(root().join(path)) {
             sources.push(Source { path: path.to_owned(), text });
         }

@@ -5,15 +5,15 @@ use crate::{Finding, Source};
 /// A function that does not fit two screens does more than one thing.
 const FUNCTION_LINES_MAX: usize = 100;
 
-/// What must not stand in code that runs in production, and why.
+/// Calls and markers that are banned in production code, with the reason.
 const BANNED: &[(&str, &str)] = &[
     (".unwrap()", "unwrap can panic: return an error"),
     (".expect(", "expect can panic: return an error"),
     ("todo!(", "unfinished"),
     ("unimplemented!(", "unfinished"),
     ("dbg!(", "left from debugging"),
-    ("println!(", "the host's log is the place to write to"),
-    ("process::exit(", "only the host ends the process"),
+    ("println!(", "write to Tarantool's log instead"),
+    ("process::exit(", "only Tarantool may exit the process"),
     ("std::thread::sleep(", "blocks a thread that others need"),
     ("TODO", "unfinished"),
     ("FIXME", "unfinished"),
@@ -68,7 +68,7 @@ fn opens_function(line: &str) -> bool {
 }
 
 fn banned(source: &Source, findings: &mut Vec<Finding>) {
-    // Tests stand at the end of a file, by convention; a helper for tests alone stands behind the same attribute.
+    // By convention, tests and test-only helpers are at the end of a file, after this attribute.
     let tests = source.text.find("#[cfg(test)]\nmod ").unwrap_or(source.text.len());
     for (at, line) in source.text[..tests].lines().enumerate() {
         let code = line.trim_start();
@@ -91,14 +91,14 @@ mod tests {
     }
 
     #[test]
-    fn finds_what_is_wrong_and_nothing_else() {
-        let good = "//! A room.\nfn f() {\n    g()?;\n}\n#[cfg(test)]\nmod tests {\n    fn t() {\n        g().unwrap();\n    }\n}\n";
+    fn reports_only_violations() {
+        let good = "//! A crate.\nfn f() {\n    g()?;\n}\n#[cfg(test)]\nmod tests {\n    fn t() {\n        g().unwrap();\n    }\n}\n";
         assert_eq!(findings("src/a/src/lib.rs", good), Vec::<String>::new());
         assert_eq!(findings("src/a/src/lib.rs", "fn f() {}\n").len(), 1);
-        let panics = "//! A room.\nfn f() {\n    g().unwrap();\n}\n";
+        let panics = "//! A crate.\nfn f() {\n    g().unwrap();\n}\n";
         assert_eq!(findings("src/a/src/lib.rs", panics).len(), 1);
         assert_eq!(findings("src/sim/src/lib.rs", panics), Vec::<String>::new());
-        let long = format!("//! A room.\npub async fn f() {{\n{}}}\n", "    g();\n".repeat(FUNCTION_LINES_MAX));
+        let long = format!("//! A crate.\npub async fn f() {{\n{}}}\n", "    g();\n".repeat(FUNCTION_LINES_MAX));
         assert_eq!(findings("src/a/src/lib.rs", &long).len(), 1);
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::{Finding, Source};
 
-/// Above this a file holds more than one thing.
+/// A longer file covers more than one topic.
 const LINES_MAX: usize = 800;
 const CHARS_MAX: usize = 120;
 
-/// Files whose form is not ours to choose.
+/// Whether the file is generated or has an externally defined format.
 fn is_foreign(source: &Source) -> bool {
     source.path == "Cargo.lock"
         || source.path.starts_with("test/fuzz/found/")
@@ -27,7 +27,7 @@ pub fn check(source: &Source) -> Vec<Finding> {
         if line.ends_with([' ', '\t', '\r']) {
             findings.push(Finding::new(source, at + 1, "ends in white space"));
         }
-        // Long literals can not be broken, so only what no rustfmt looks at is measured.
+        // Only Lua is measured: rustfmt handles Rust, where long literals cannot be broken.
         if source.extension() == "lua" && line.chars().count() > CHARS_MAX {
             findings.push(Finding::new(source, at + 1, format!("is longer than {CHARS_MAX} characters")));
         }
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_what_is_wrong_and_nothing_else() {
+    fn reports_only_violations() {
         assert_eq!(findings("a.md", "fine\n"), Vec::<String>::new());
         assert_eq!(findings("a.md", "blank \n").len(), 1);
         assert_eq!(findings("a.md", "no newline").len(), 1);

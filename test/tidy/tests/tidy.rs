@@ -3,7 +3,7 @@
 use tidy::{docs, functions, layers, rust, sources, text};
 
 #[test]
-fn the_checkout_keeps_the_rules() {
+fn the_checkout_follows_the_style_rules() {
     let sources = sources().unwrap();
     assert!(sources.len() > 20, "git lists the files");
     let check = |s| text::check(s).into_iter().chain(rust::check(s)).chain(layers::check(s));

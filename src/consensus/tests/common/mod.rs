@@ -1,12 +1,11 @@
-//! Nodes, their disks and the messages between them, for the tests of this crate: everything happens when a test says
-//! so.
+//! A test cluster of nodes, disks and messages, in which the test triggers every step.
 
 use consensus::{Committed, Config, Log, LogRow, Node, Outgoing, Payload, Persist, Ready, StateKey, describe};
 use model::RaftId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 
-/// What one instance has on disk: the tables of the log and, as its state, the data of all entries applied.
+/// One instance's disk: the log tables and, as its state, the data of all applied entries.
 #[derive(Clone, Default)]
 pub struct Disk {
     pub rows: BTreeMap<u64, LogRow>,
@@ -54,7 +53,7 @@ pub struct Instance {
 pub struct Cluster {
     pub instances: BTreeMap<RaftId, Instance>,
     pub queue: VecDeque<(RaftId, Outgoing)>,
-    /// Nodes whose messages, in and out, get lost.
+    /// Nodes whose incoming and outgoing messages are dropped.
     pub isolated: BTreeSet<RaftId>,
     pub out: String,
     /// Changes the settings of nodes that start.
@@ -81,7 +80,7 @@ impl Cluster {
         &mut self.instances.get_mut(&raft_id).expect("the script names an instance that runs").node
     }
 
-    /// Takes what the node has to say; what may leave at once leaves.
+    /// Takes the node's `Ready`, and sends the messages that need not wait for the disk.
     pub fn ready(&mut self, raft_id: RaftId) -> bool {
         let instance = self.instances.get_mut(&raft_id).expect("the script names an instance that runs");
         if !instance.node.has_ready() {
@@ -95,7 +94,7 @@ impl Cluster {
         true
     }
 
-    /// Writes the oldest thing that waits for the disk.
+    /// Writes the oldest pending `Ready` to disk.
     pub fn persist(&mut self, raft_id: RaftId) -> bool {
         let instance = self.instances.get_mut(&raft_id).expect("the script names an instance that runs");
         let Some(ready) = instance.pending.pop_front() else { return false };

@@ -1,32 +1,33 @@
-//! The destination's side of a move: deletes what an earlier attempt left, pulls, finishes, serves.
+//! The destination's side of a move: deletes leftovers of earlier attempts, pulls the rows, finishes the move, and
+//! serves.
 
 use super::{Copying, MovePhase, MoveView, Pull, Pulled, Tenure};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DestinationState {
-    /// Deleting what is here of the buckets, before a copy begins or after the move was aborted.
+    /// Deleting the local rows of the buckets, before a copy begins or after the move was aborted.
     Wiping,
     /// Waiting for the slice after `have`.
     Pulling { have: u64 },
-    /// Storing a slice, on all members in sync.
+    /// Storing a slice on all in-sync members.
     Storing { number: u64, last: bool },
-    /// Everything is stored; the end of the move is proposed.
+    /// Everything is stored, and `MoveFinish` is proposed.
     Finishing,
-    /// Serves reads. The source may do so too until it has applied the end.
+    /// Serves reads. So may the source, until it has applied `MoveFinish`.
     ReadOnly { finish_index: u64 },
-    /// Serves.
+    /// Serves reads and writes.
     Active,
-    /// The move was aborted, and nothing is left of the copy.
+    /// The move was aborted, and the partial copy is deleted.
     Cleaned,
 }
 
-/// What the module has to do.
+/// An action that the driver of a `Destination` must perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DestinationCommand {
-    /// Delete all rows of the buckets on all members in sync, then call `wiped`.
+    /// Delete all rows of the buckets on all in-sync members, then call `on_wiped`.
     Wipe,
     Pull(Pull),
-    /// Store the rows of the slice just received on all members in sync, then call `stored`.
+    /// Store the slice just received on all in-sync members, then call `on_stored`.
     Store {
         number: u64,
     },
@@ -34,7 +35,7 @@ pub enum DestinationCommand {
         source: Tenure,
         destination: Tenure,
     },
-    /// Ask the source whether it has applied the log up to here; then call `released`.
+    /// Check that the source has applied the log up to this index, then call `on_released`.
     AskRelease {
         finish_index: u64,
     },
@@ -43,15 +44,16 @@ pub enum DestinationCommand {
 
 /// The destination of one move, on the master of its replicaset.
 ///
-/// Each method returns what to do next; `again` returns it once more when something may have been lost. The module
-/// makes a new one when it becomes master or restarts, after it has applied its new tenure.
+/// Each event method returns the next command; `current_command` repeats it when a message may have been lost. The
+/// module creates a new `Destination` when it becomes master or restarts, after it has applied its new tenure.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Destination {
     state: DestinationState,
-    /// This tenure's present copy.
+    /// The current copy attempt of this tenure.
     copy: Copying,
-    /// The source's master, as far as the log is applied here. Slices of another are not taken: of an older one because
-    /// they are void, of a newer one because its end of the move could come before this side has heard of it.
+    /// The source's master according to the locally applied log. Slices from other tenures are ignored: those of an
+    /// older one are invalid, and with a newer one `MoveFinish` could be proposed before this side knows of that
+    /// tenure.
     master: Option<Tenure>,
     /// The source whose slices the copy holds.
     source: Option<Tenure>,
@@ -59,7 +61,7 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// The destination as the catalog has it, and what to do at once.
+    /// Creates the state machine from the catalog's state, and returns its first command.
     pub fn new(me: Tenure, view: &MoveView) -> (Self, Option<DestinationCommand>) {
         let state = match view.phase {
             Some(MovePhase::Copying | MovePhase::Aborted) => DestinationState::Wiping,
@@ -86,7 +88,7 @@ impl Destination {
         self.state == DestinationState::Active
     }
 
-    /// What is to be done in the present state: a request or proposal may have been lost.
+    /// Returns the command for the current state, also to retry a lost request or proposal.
     pub fn again(&self) -> Option<DestinationCommand> {
         Some(match &self.state {
             DestinationState::Wiping => DestinationCommand::Wipe,
@@ -101,7 +103,7 @@ impl Destination {
                 DestinationCommand::AskRelease { finish_index: *finish_index }
             }
             DestinationState::Cleaned => DestinationCommand::ProposeDone,
-            // The module is storing or has finished; it does not lose what it does itself.
+            // Storing is local and cannot be lost; an active destination has nothing left to do.
             DestinationState::Storing { .. } | DestinationState::Active => return None,
         })
     }
@@ -113,7 +115,7 @@ impl Destination {
         self.again()
     }
 
-    /// The rows of the buckets are deleted.
+    /// Records that the rows of the buckets are deleted.
     pub fn wiped(&mut self) -> Option<DestinationCommand> {
         if self.state != DestinationState::Wiping {
             return None;
@@ -122,7 +124,7 @@ impl Destination {
         self.again()
     }
 
-    /// The source answered. Late and repeated answers are passed over.
+    /// Handles the source's response. Late and duplicate responses are ignored.
     pub fn answered<K>(&mut self, answer: &Pulled<K>) -> Option<DestinationCommand> {
         let DestinationState::Pulling { have } = self.state else { return None };
         match answer {
@@ -140,7 +142,7 @@ impl Destination {
         }
     }
 
-    /// The slice is stored on all members in sync.
+    /// Records that the slice is stored on all in-sync members.
     pub fn stored(&mut self, number: u64) -> Option<DestinationCommand> {
         match self.state {
             DestinationState::Storing { number: storing, last } if storing == number => {
@@ -152,7 +154,7 @@ impl Destination {
         }
     }
 
-    /// The slice could not be had or stored whole: it is pulled again, from its beginning.
+    /// Records that the slice was not received or stored completely. It is pulled again from its beginning.
     pub fn interrupted(&mut self, number: u64) -> Option<DestinationCommand> {
         match self.state {
             DestinationState::Storing { number: storing, .. } if storing == number => {
@@ -163,15 +165,15 @@ impl Destination {
         }
     }
 
-    /// The source has stopped serving: it said so, or its lease is over and it can not serve again before it has applied
-    /// the end of the move.
+    /// Records that the source has stopped serving: it confirmed that, or its lease has expired and it cannot serve
+    /// again before it has applied `MoveFinish`.
     pub fn released(&mut self) {
         if matches!(self.state, DestinationState::ReadOnly { .. }) {
             self.state = DestinationState::Active;
         }
     }
 
-    /// An entry of the log was applied.
+    /// Updates the state after a log entry was applied.
     pub fn applied(&mut self, view: &MoveView) -> Option<DestinationCommand> {
         self.master = view.source.clone();
         match view.phase {
@@ -179,7 +181,7 @@ impl Destination {
                 self.state = DestinationState::ReadOnly { finish_index: view.index };
                 self.again()
             }
-            // The record is removed when the side that had a copy to delete has deleted it.
+            // The record is removed once the obsolete copy has been deleted.
             None => {
                 self.state = if view.moved { DestinationState::Active } else { DestinationState::Cleaned };
                 None
@@ -188,7 +190,7 @@ impl Destination {
                 self.aborted = true;
                 self.start_over()
             }
-            // A source that was replaced has lost track of what changed.
+            // A new source master does not know which keys changed.
             Some(MovePhase::Copying)
                 if self.source.is_some() && self.master.is_some() && self.master != self.source =>
             {

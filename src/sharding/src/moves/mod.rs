@@ -1,4 +1,4 @@
-//! Buckets changing hands: what each side of a move does, as two state machines.
+//! The protocol that moves buckets between replicasets, as two state machines.
 //!
 //! ```text
 //! source       Active -> Sending -> Closed -> Moved -> gone
@@ -9,14 +9,21 @@
 //!                                          reads       reads, writes
 //! ```
 //!
-//! The destination pulls: the rows slice by slice, then the keys that changed meanwhile. When little is left, or what is
-//! left does not shrink (`Rounds`), the source lets writes wait until the rest is sent; with the last slice they are closed. The destination stores it and proposes `MoveFinish`. Each
-//! side acts on it when it has applied it; the destination takes writes when the source said that it has.
+//! A move from replicaset A to B:
 //!
-//! Nothing of this is on disk but the rows and the catalog. So a side that restarts begins from the catalog, and what
-//! it had promised before must not count: a promise names the `Tenure` that made it, and the catalog finishes a move
-//! only while both tenures last. A closed source opens again only when the catalog says so, by aborting or by a new
-//! tenure of the destination; then a `MoveFinish` that is still on its way is void.
+//! 1. The catalog applies `MoveStart`. B deletes any rows that an earlier attempt left.
+//! 2. B pulls the rows in numbered slices. A keeps serving, tracks the keys that change, and sends their rows again.
+//! 3. When few changes are left, or their number stops shrinking (`CatchUpRounds`), A pauses writes and sends the rest. With
+//!    the last slice A is `Closed`: it serves only reads.
+//! 4. B stores the last slice on its in-sync members and proposes `MoveFinish`. Once it has applied that, it serves
+//!    reads.
+//! 5. A applies `MoveFinish`, stops serving and notifies B. Only now, or when A's lease has expired, B accepts writes.
+//! 6. A deletes its rows and proposes `MoveDone`, which removes the move's record.
+//!
+//! The state machines are not persisted, so a side that restarts begins from the catalog, and its earlier claims
+//! ("closed", "stored everything") must not count. Each claim therefore names the `Tenure` that made it, and the
+//! catalog finishes a move only while both tenures are current. A closed source reopens only when the catalog aborts
+//! the move or has a new tenure for the destination. Either event invalidates a `MoveFinish` that is still in flight.
 
 mod destination;
 mod rounds;
@@ -30,8 +37,8 @@ use model::InstanceName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One instance's time as master in one incarnation. What a side of a move promises holds for its tenure: the catalog
-/// refuses to finish a move on the word of a master that has since restarted or been replaced.
+/// One instance's period as master, within one incarnation and one master term. The catalog refuses to finish a move
+/// for a master that has restarted or been replaced since it did its part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tenure {
     pub instance: InstanceName,
@@ -45,18 +52,18 @@ impl fmt::Display for Tenure {
     }
 }
 
-/// Where a move stands in the catalog.
+/// The phase of a move in the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MovePhase {
     /// The source owns the buckets, the destination pulls them.
     Copying,
     /// The destination owns the buckets, the source has a copy to delete.
     Finished,
-    /// The source owns the buckets still, the destination has a copy to delete.
+    /// The source still owns the buckets, the destination has a copy to delete.
     Aborted,
 }
 
-/// What the catalog says about a move, at the log index that this instance has applied.
+/// The catalog's state of a move, at the log index that this instance has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MoveView {
     pub index: u64,
@@ -64,35 +71,35 @@ pub struct MoveView {
     pub phase: Option<MovePhase>,
     /// Whether the destination owns the buckets.
     pub moved: bool,
-    /// The present masters of both sides.
+    /// The current masters of both sides.
     pub source: Option<Tenure>,
     pub destination: Option<Tenure>,
 }
 
-/// One copy: which tenure of the destination makes it, and its number there. Each begins with nothing, after what the one
-/// before had left is deleted.
+/// Identifies one attempt to copy the buckets: the destination's tenure and an attempt number within it. Each attempt
+/// starts from scratch, after the rows of the previous one are deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Copying {
     pub destination: Tenure,
     pub attempt: u64,
 }
 
-/// What the destination asks of the source.
+/// The destination's request for the next slice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Pull {
     pub copy: Copying,
-    /// The number of the last slice of this copy that is stored; 0 for none. The pull asks for the one after it.
+    /// The number of the last stored slice of this copy; 0 for none.
     pub have: u64,
 }
 
-/// The source's response. It names the copy that it is for: it may come late.
+/// The source's response. It names its copy, because it may arrive late.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Pulled<K> {
-    /// Beside it go the rows that were scanned, and for each key in `changed` its present row or none. Slices of a copy
-    /// are numbered from 1.
+    /// A slice, numbered from 1 within its copy. The scanned rows travel with it, as does the current row, if any, of
+    /// each key in `changed`.
     Slice { copy: Copying, source: Tenure, number: u64, changed: Vec<K>, last: bool },
-    /// The source does not know this copy any more: delete it and begin another.
+    /// The source has abandoned this copy: the destination must delete it and start another.
     StartOver { copy: Copying },
-    /// Not now: one of the two has not applied enough of the log. Ask again.
+    /// One of the two sides has not applied enough of the log: retry later.
     Later,
 }

@@ -1,38 +1,37 @@
-//! When the source of a move closes the buckets for writes, and for how long at most.
+//! Decides when the source of a move pauses writes, and for how long at most.
 //!
-//! Writers go on while a bucket is copied, and the rows that they touched go again. A round is all that
-//! was touched when it began. While writers touch less than a round sends, rounds shrink, and in the end so little is
-//! left that clients do not notice when writes wait for it. Where rounds do not shrink, copying on would never end:
-//! then writes wait for one more round.
+//! Writes continue during a copy, so changed rows must be sent again. A *round* sends all rows that had changed when it
+//! began. Rounds usually shrink, say from 4096 rows to 1024 to 256, until the rest is too small for clients to notice a
+//! pause. If they do not shrink, the copy would never end, so writes are paused for one more round.
 //!
-//! How long they wait is bounded too: a source that is not done in time opens again, copies another round, and may
-//! take twice as long for the next attempt.
+//! The pause is limited too: a source that does not finish in time resumes writes, copies another round, and may pause
+//! twice as long in the next attempt.
 
-/// So few touched rows that writes can wait for them.
+/// Writes are paused as soon as no more than this many changed rows are left.
 const TOUCHED_FEW: usize = 256;
-/// A round that is not smaller than this share of the one before does not count as shrinking: 3 of 4.
+/// A round counts as shrinking if it is smaller than this fraction of the previous one.
 const SHRINKS_TO: (usize, usize) = (3, 4);
-/// Rounds behind the scan at most, however they shrink.
+/// The maximum number of rounds after the scan, even if they keep shrinking.
 const ROUNDS_MAX: u32 = 16;
-/// How long writes wait at most, in the first attempt and in any.
+/// The longest write pause in the first attempt, and in any attempt.
 const CLOSED_FIRST_MS: u64 = 40;
 const CLOSED_MAX_MS: u64 = 60_000;
 
-/// The rounds of one copy behind its scan.
+/// The catch-up rounds that follow the scan of one copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rounds {
-    /// With how many touched rows the present round began; None before the first.
+    /// The number of changed rows when the current round began; None before the first.
     began_with: Option<usize>,
-    /// How many of them are still to be sent.
+    /// The number of rows that the current round has yet to send.
     left: usize,
     count: u32,
-    /// How often the buckets were closed in vain.
+    /// The number of pauses that ended before everything was sent.
     attempts: u32,
 }
 
 impl Rounds {
-    /// Asked before each slice behind the scan, with the number of rows that were touched since they were last sent.
-    /// Returns for how many milliseconds at most to close the buckets now; None to go on with writers.
+    /// Returns the longest time for which to pause writes now, or None to let them continue. Called before each slice
+    /// after the scan, with the number of rows that changed since they were last sent.
     pub fn close_for_ms(&mut self, touched: usize) -> Option<u64> {
         let closed_ms = (CLOSED_FIRST_MS << self.attempts.min(16)).min(CLOSED_MAX_MS);
         if touched <= TOUCHED_FEW {
@@ -51,12 +50,12 @@ impl Rounds {
         None
     }
 
-    /// A slice with this many touched rows goes out.
+    /// Records that a slice with this many changed rows was sent.
     pub fn sent(&mut self, touched: usize) {
         self.left = self.left.saturating_sub(touched);
     }
 
-    /// The buckets were closed and opened again before all was sent.
+    /// Records that writes were resumed before everything was sent.
     pub fn opened_again(&mut self) {
         *self = Self { attempts: self.attempts.saturating_add(1), ..Self::default() };
     }
@@ -69,8 +68,8 @@ mod tests {
 
     const A_SLICE: usize = 4;
 
-    /// Copies while writers touch `touch(round)` buckets as soon as a round begins; returns how many slices went before
-    /// the buckets were closed, and how many were touched then.
+    /// Copies while writers change `touch(round)` rows at the start of each round. Returns the number of slices sent
+    /// before writes were paused, and the number of changed rows left then.
     fn copy(rounds: &mut Rounds, mut touched: usize, touch: impl Fn(u32) -> usize) -> (usize, usize) {
         for slices in 0.. {
             if rounds.close_for_ms(touched).is_some() {
@@ -83,24 +82,24 @@ mod tests {
     }
 
     #[test]
-    fn few_touched_buckets_close_at_once() {
+    fn writes_are_paused_at_once_when_few_rows_changed() {
         assert_eq!(copy(&mut Rounds::default(), 0, |_| 0), (0, 0));
         assert_eq!(copy(&mut Rounds::default(), TOUCHED_FEW, |_| 100), (0, TOUCHED_FEW));
     }
 
     #[test]
-    fn rounds_that_shrink_go_on_until_little_is_left() {
+    fn shrinking_rounds_continue_until_few_rows_are_left() {
         let (slices, touched) = copy(&mut Rounds::default(), 4096, |round| 4096 >> round);
         assert_eq!((slices, touched), (1024 + 512 + 256 + 128, TOUCHED_FEW));
     }
 
     #[test]
-    fn writers_that_touch_everything_again_and_again_wait_after_one_round() {
+    fn writes_are_paused_after_a_round_that_does_not_shrink() {
         assert_eq!(copy(&mut Rounds::default(), 1000, |_| 1000), (250, 1000));
     }
 
     #[test]
-    fn each_attempt_may_take_twice_as_long_up_to_a_bound() {
+    fn the_pause_doubles_with_each_attempt_up_to_a_limit() {
         let mut rounds = Rounds::default();
         let mut bounds = vec![];
         for _ in 0..40 {
@@ -116,7 +115,7 @@ mod tests {
     proptest! {
         /// Whatever writers do, the buckets are closed after a bounded number of slices.
         #[test]
-        fn the_buckets_are_closed_in_the_end(touches in proptest::collection::vec(0usize..1000, 64)) {
+        fn writes_are_eventually_paused(touches in proptest::collection::vec(0usize..1000, 64)) {
             let mut rounds = Rounds::default();
             let (slices, _) = copy(&mut rounds, touches[0], |round| touches[round as usize]);
             prop_assert!(rounds.count <= ROUNDS_MAX);

@@ -1,47 +1,47 @@
-//! The source's side of a move: serves, answers pulls, closes, lets go.
+//! The source's side of a move: serves requests, responds to pulls, closes the buckets for writes, and releases them.
 
 use super::{Copying, MovePhase, MoveView, Pull, Pulled, Tenure};
 use std::collections::BTreeSet;
 
-/// Changed keys that wait to be sent at most; beyond it the copy restarts.
+/// The maximum number of changed keys waiting to be sent; beyond it the copy restarts.
 pub const CHANGES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SourceState {
-    /// Serves, and nothing is being copied.
+    /// Serves reads and writes; nothing is being copied.
     Active,
-    /// Serves, and keeps the keys that change.
+    /// Serves reads and writes, and tracks the keys that change.
     Sending,
-    /// Serves reads. The destination may own the buckets any moment.
+    /// Serves only reads. The destination may become the owner at any moment.
     Closed,
-    /// Serves nothing; the copy is to be deleted.
+    /// Serves nothing; the local rows must be deleted.
     Moved,
-    /// There is no copy any more.
+    /// The local rows are deleted.
     Gone,
 }
 
-/// What the module has to do.
+/// An action that the driver of a `Source` must perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SourceCommand {
-    /// Tell the destination that it may take writes.
+    /// Notify the destination that it may accept writes.
     Release,
-    /// Delete the rows as soon as no scan needs them, then call `deleted`.
+    /// Delete the rows as soon as no scan needs them, then call `on_deleted`.
     DeleteCopy,
     ProposeDone,
 }
 
-/// How to answer a pull.
+/// The source's reaction to a pull.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer<K> {
-    /// With the rows scanned and the changed keys' rows. A slice is kept until the next.
+    /// Send this response with the scanned rows and the rows of the changed keys. Keep a slice until the next one.
     Send(Pulled<K>),
-    /// The last slice once more, with the rows as they were or as they are now: what changed since follows in the next.
+    /// Resend the last slice, with either the old or the current rows: later changes follow in the next slice.
     SendAgain,
-    /// The pull is one from long ago.
+    /// Ignore the pull: it is outdated.
     Nothing,
 }
 
-/// How far the scan of the rows is.
+/// The progress of the row scan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Cursor<C> {
     Start,
@@ -51,24 +51,25 @@ enum Cursor<C> {
 
 /// The source of one move, on the master of its replicaset. `K` is a row's key, `C` the storage's cursor.
 ///
-/// The module asks `reads` and `writes` before it serves, calls `wrote` for every row it changes, and `applied` after
-/// every log entry. It makes a new one when it becomes master or restarts, after it has applied its new tenure.
+/// The module checks `serves_reads` and `serves_writes` before each request, and calls `on_write` for every changed row
+/// and `on_applied` after every log entry. It creates a new `Source` when it becomes master or restarts, after it has
+/// applied its new tenure.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Source<K, C> {
     me: Tenure,
     state: SourceState,
-    /// The copy that is under way, or was: then the state is Active.
+    /// The copy in progress or, in the state `Active`, the last abandoned one.
     copy: Option<Copying>,
     /// The number of the copy's latest slice.
     latest: u64,
     cursor: Cursor<C>,
-    /// Rows that came, changed or went since they were last sent. All keys are kept, also those that the scan has yet to
-    /// reach: the order of keys is the storage's affair. A row that is sent twice does no harm.
+    /// Keys of rows inserted, updated or deleted since they were last sent. Keys that the scan has yet to reach are
+    /// included, because only the storage knows the key order. Sending a row twice is harmless.
     changed: BTreeSet<K>,
 }
 
 impl<K: Ord + Clone, C> Source<K, C> {
-    /// The source as the catalog has it, and what to do at once.
+    /// Creates the state machine from the catalog's state, and returns its first commands.
     pub fn new(me: Tenure, view: &MoveView) -> (Self, Vec<SourceCommand>) {
         let state = SourceState::Active;
         let mut source = Self { me, state, copy: None, latest: 0, cursor: Cursor::Start, changed: BTreeSet::new() };
@@ -88,7 +89,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
         matches!(self.state, SourceState::Active | SourceState::Sending)
     }
 
-    /// A row of the buckets was changed here, in the transaction that is being committed.
+    /// Records that the committing transaction changed a row of the buckets.
     pub fn wrote(&mut self, key: K) {
         assert!(self.writes(), "a write was let through in state {:?}", self.state);
         if self.state == SourceState::Sending {
@@ -99,12 +100,12 @@ impl<K: Ord + Clone, C> Source<K, C> {
         }
     }
 
-    /// How many changed rows wait to be sent.
+    /// Returns the number of changed rows waiting to be sent.
     pub fn backlog(&self) -> usize {
         self.changed.len()
     }
 
-    /// An entry of the log, or a snapshot, was applied.
+    /// Updates the state after a log entry or a snapshot was applied.
     pub fn applied(&mut self, view: &MoveView) -> Vec<SourceCommand> {
         let copying = view.phase == Some(MovePhase::Copying);
         let copier = self.copy.as_ref().map(|copy| &copy.destination);
@@ -118,7 +119,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
                 self.state = SourceState::Gone;
             }
             SourceState::Moved if view.phase.is_none() => self.state = SourceState::Gone,
-            // A destination that was replaced can not finish any more, so it is safe to open again.
+            // A replaced destination can no longer finish the move, so it is safe to reopen.
             SourceState::Sending | SourceState::Closed if !copying || view.destination.as_ref() != copier => {
                 self.open()
             }
@@ -127,22 +128,23 @@ impl<K: Ord + Clone, C> Source<K, C> {
         vec![]
     }
 
-    /// Keeps no more changes, because there are too many or the memory is needed: the destination begins another copy.
+    /// Stops tracking changes, because there are too many or the memory is needed. The destination then starts a new
+    /// copy.
     pub fn give_up_copy(&mut self) {
         if self.state == SourceState::Sending {
             self.open();
         }
     }
 
-    /// Serves again as if nothing were being copied. The copy is remembered, so that it can not go on.
+    /// Resumes normal service. The copy's id is kept, so that further pulls for it are refused.
     fn open(&mut self) {
         self.state = SourceState::Active;
         self.changed = BTreeSet::new();
     }
 
-    /// The destination pulls. `take` reads the row of a changed key, unless the slice is full. Then `scan` reads rows behind
-    /// a cursor (None: from the first) and returns the cursor to go on from, or None at the end. The buckets are closed as
-    /// soon as a slice completes the copy.
+    /// Handles a pull. `take` adds the row of a changed key to the slice, and returns false if the slice is full. Then
+    /// `scan` reads rows after a cursor (None: from the start) and returns the next cursor, or None at the end. The
+    /// buckets are closed as soon as a slice completes the copy.
     pub fn pull(
         &mut self,
         view: &MoveView,
@@ -160,7 +162,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
         match known.map(|known| known.attempt) {
             Some(known) if known > pull.copy.attempt => return Answer::Nothing,
             Some(known) if known == pull.copy.attempt => {
-                // The copy was given up: its changes were forgotten.
+                // The copy was abandoned, and its changes are no longer tracked.
                 if self.state == SourceState::Active {
                     return Answer::Send(Pulled::StartOver { copy: pull.copy.clone() });
                 }
@@ -210,12 +212,12 @@ impl<K: Ord + Clone, C> Source<K, C> {
         Pulled::Slice { copy: pull.copy.clone(), source: self.me.clone(), number: self.latest, changed, last }
     }
 
-    /// The destination asks whether it may take writes, having applied the end of the move at `finish_index`.
+    /// Whether the destination, which has applied `MoveFinish` at `finish_index`, may accept writes.
     pub fn may_release(&self, view: &MoveView, finish_index: u64) -> bool {
         view.index >= finish_index && !self.reads()
     }
 
-    /// The copy is deleted.
+    /// Returns the commands to run once the local rows are deleted.
     pub fn deleted(&self) -> Vec<SourceCommand> {
         if self.state == SourceState::Moved { vec![SourceCommand::ProposeDone] } else { vec![] }
     }

@@ -89,7 +89,7 @@ def test_a_dead_spare_blocks_neither_ddl_nor_its_expel(pair_and_spare):
 
 def test_the_replaces_option_accepts_only_a_dead_instance(pair_and_spare):
     db, member, _ = cluster = pair_and_spare
-    for name, words in [("i2", "it answers"), ("i22", 'did you mean "i2"')]:
+    for name, words in [("i2", "it is online"), ("i22", 'did you mean "i2"')]:
         refused = cluster.add(replaces=name).start()
         assert refused.exit_code() != 0 and words in refused.log()
     member.kill()

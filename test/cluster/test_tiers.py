@@ -41,7 +41,7 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_skip_other_tiers(tiers):
     plan = "\n".join(line for (line,) in db.sql(f"EXPLAIN ALTER TABLE a, b {GERMANS}"))
     assert "from default_1 to eu_2" in plan and stored(tiers[2], "a") == []
     warnings = db.call("sql", f"ALTER TABLE a, b {GERMANS}{WAIT}")["warnings"]
-    assert len(warnings) == 2 and warnings[0].startswith("a is parted from c")
+    assert len(warnings) == 2 and warnings[0].startswith("a is separated from c")
     db.sql("UPDATE a SET country = 'DE', id = 900 WHERE country = 'US' AND id = 1")
     wait_rest(db)
     assert [{row[2] for row in stored(i, "a")} for i in tiers] == [{"FR", "US"}] * 2 + [{"AT", "DE"}] * 2

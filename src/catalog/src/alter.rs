@@ -1,9 +1,9 @@
-//! ALTER TABLE: what is checked before a change of a definition, and what holds while it is pending.
+//! ALTER TABLE: validation, and the effects of a change while it is pending and when it commits.
 //!
-//! A column that is added comes last, and existing rows are read as if they had its default. A column that is dropped
-//! keeps its position, hidden. A condition that rows have to meet is in force for writes as soon as the change is
-//! pending; the masters then check the existing rows, and the change is committed when all of them meet it. So none of
-//! these rewrites a table; a column that is converted to another type does, as part of a batch.
+//! An added column comes last, and existing rows are read as if they had its default. A dropped column is hidden and
+//! keeps its position. A new constraint applies to writes as soon as the change is pending; masters then validate the
+//! existing rows, and the change commits if all of them pass. None of these rewrites the table. Only converting a
+//! column to another type does, as part of a batch.
 
 use crate::op::BATCHES;
 use crate::schema::{Schema, own_sequence};
@@ -16,9 +16,9 @@ use std::mem::discriminant;
 const COMMENT_BYTES_MAX: usize = 4096;
 
 impl State {
-    /// Checks a change of a table's definition and completes it.
+    /// Validates an alteration and fills in its derived fields.
     ///
-    /// Errors: `NoSuchColumn`, `NoSuchIndex` for a constraint that is not there, `AlreadyExists`, `InvalidStatement`,
+    /// Errors: `NoSuchColumn`, `NoSuchIndex` for a missing constraint, `AlreadyExists`, `InvalidStatement`,
     /// `InUse`, `Unsupported`.
     pub(crate) fn complete_alteration(&self, table: &Table, alteration: &Alteration) -> Result<Alteration> {
         let mut completed = alteration.clone();
@@ -191,7 +191,7 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
     }
     let column = &table.columns[at];
     match table.indexes.iter().find(|index| index.columns.contains(&at)) {
-        // Older builds do not change an index that is there.
+        // Older builds cannot alter an existing index.
         Some(index) if format < BATCHES && !column.is_nullable_in_box() => {
             let message = format!("index \"{}\" was made for a column that is NOT NULL", index.name);
             Err(Error::new(Code::InUse, message).with_hint("drop the index, change the column, make the index anew"))
@@ -201,7 +201,7 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
 }
 
 impl Schema {
-    /// Errors: `SchemaChanged` for a change that was made for a column which has been converted since.
+    /// Errors: `SchemaChanged` if the change refers to a column whose type has been converted since.
     pub(crate) fn check_fresh(&self, change: &SchemaChange) -> Result<()> {
         let Some(table) = self.tables.get(change.subject()).filter(|table| !table.rewrites.is_none()) else {
             return Ok(());
@@ -224,7 +224,7 @@ impl Schema {
         if is_stale { table.check_request(0) } else { Ok(()) }
     }
 
-    /// The comment on a column goes to its successor.
+    /// Moves the comment of a converted column to the column that replaces it.
     fn pass_comment_on(&mut self, table: &str, column: &str) {
         if let Some(table) = self.tables.get(table)
             && let Some(comments) = self.comments.get_mut(&table.id)
@@ -234,7 +234,7 @@ impl Schema {
         }
     }
 
-    /// The definition stays as it is, with its version: nobody who uses the table notices.
+    /// Sets or removes a comment. The table's definition and version stay, so that running requests are unaffected.
     fn set_comment(&mut self, table: &str, column: Option<&str>, comment: Option<&String>) {
         let Some(table) = self.tables.get(table) else { return };
         let place = column.and_then(|column| table.column_position(column)).map_or(0, |at| at + 1);
@@ -257,7 +257,7 @@ impl Schema {
         });
     }
 
-    /// Commits what was announced; returns the sequences that are not needed any more.
+    /// Commits an announced alteration; returns the sequences that are no longer needed.
     pub(crate) fn commit_alteration(&mut self, name: &str, alteration: &Alteration, version: u64) -> Vec<SequenceId> {
         if let Alteration::SetComment { column, comment } = alteration {
             self.set_comment(name, column.as_deref(), comment.as_ref());
@@ -277,7 +277,7 @@ impl Schema {
                 Alteration::AddCheck { .. } => {}
                 other => {
                     retract(table, other);
-                    // `complete_alteration` has tried it before.
+                    // Cannot fail: `validate_alteration` has already tried it.
                     let _ = other.apply(table);
                 }
             }
@@ -300,7 +300,7 @@ impl Schema {
     }
 }
 
-/// Takes back what `announce_alteration` did.
+/// Undoes `announce_alteration`.
 fn retract(table: &mut Table, alteration: &Alteration) {
     if let Ok(Some(check)) = alteration.new_check(table) {
         table.checks.retain(|other| other.name != check.name);

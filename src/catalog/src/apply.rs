@@ -1,7 +1,7 @@
-//! How an entry changes the state: its guard, its operation, and what the module has to act on afterwards.
+//! Applies a log entry to the state: checks its guard, runs its operation, and lists the changes for the module.
 //!
-//! An operation checks everything before it changes anything. It never panics, whatever the entry holds: an entry that
-//! makes no sense is refused, alike on every instance.
+//! An operation checks everything before it changes anything, and never panics. An invalid entry is refused in the same
+//! way on every instance.
 
 use crate::op::{Entry, Guard, Op, Part};
 use crate::placement::MoveId;
@@ -11,14 +11,14 @@ use crate::state::State;
 use model::{Code, Error, Format, InstanceName, ReplicasetName, Result, SequenceId, TableId, TierName};
 use std::sync::Arc;
 
-/// What became of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The entry holds; the catalog is at `version`. No changes: everything was so already.
+    /// The entry was applied and the catalog is at `version`. `changes` is empty if it had no effect.
     Applied { version: u64, changes: Vec<Change> },
-    /// The entry lost against another change, which the error names. See `Op::is_resendable`.
+    /// The entry lost a race with another change, which the error names. See `Op::is_resendable`.
     Conflict(Error),
-    /// The entry makes no sense, whenever it is proposed.
+    /// The entry is invalid, and retrying will not help.
     Refused(Error),
 }
 
@@ -32,12 +32,12 @@ impl Outcome {
     }
 }
 
-/// What an entry changed: names and ids to look up in the state, where they may be gone.
+/// Identifies an object that an entry changed. The object may no longer exist in the state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
     Cluster,
     Format,
-    /// Users, roles or rights.
+    /// Users, roles or privileges.
     Access,
     /// Roles, labels, queues or schedules.
     Programs,
@@ -45,12 +45,12 @@ pub enum Change {
     Tier(TierName),
     Instance(InstanceName),
     Replicaset(ReplicasetName),
-    /// A definition or its state.
+    /// A table's definition or state.
     Table(TableId),
     SchemaPending(SchemaId),
-    /// The masters now destroy what the change took away.
+    /// Masters now perform the destructive part of the change (drop, truncate).
     SchemaCommitted(Arc<PendingChange>),
-    /// The masters now take down what they had built for it.
+    /// Masters now drop the spaces and indexes that they built for the change.
     SchemaAborted {
         aborted: Arc<PendingChange>,
         reason: String,
@@ -58,17 +58,17 @@ pub enum Change {
     /// The owners of a tier's buckets.
     Buckets(TierName),
     Move(MoveId),
-    /// The relocation, or where tables have their rows.
+    /// The relocation, or the tiers of tables.
     Relocation,
-    /// The entry's `changes` are to be written to this table.
+    /// The module must write the entry's `changes` to this table.
     GlobalRows(TableId),
     /// Numbers of a sequence were leased.
     Leased(SequenceId),
 }
 
 impl Change {
-    /// Whether the change makes a new version: rows and the positions of sequences do not age what was planned on the
-    /// catalog.
+    /// Whether the change increments the catalog version. Global rows and sequence leases do not, so that they do not
+    /// invalidate plans based on the catalog.
     fn makes_version(&self) -> bool {
         !matches!(self, Change::GlobalRows(_) | Change::Leased(_))
     }
@@ -132,7 +132,7 @@ impl State {
             Op::SetWeight { replicaset, weight } => self.set_weight(replicaset, (*weight, self.has_tiers()), version),
             Op::AddTier { tier } => self.add_tier(tier, version),
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
-            // Older builds skip the fields that they do not know, and all builds have to apply the entry alike.
+            // Older builds skip unknown fields, and all builds must apply the entry identically.
             Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_7 => {
                 self.schema_prepare((index, *by), &change.clone().without_descriptions(), *timeout_ms, version)
             }

@@ -1,4 +1,4 @@
-//! Operations in words, for logs and tests.
+//! Human-readable descriptions of operations, for logs and tests.
 
 use crate::op::Op;
 use model::{Alteration, SchemaChange};
@@ -13,10 +13,10 @@ impl fmt::Display for Op {
                 write!(f, "{} joins tier {tier} from {}", instance.name, instance.address)
             }
             Op::Join { instance, tier, replaces: Some(_) } => {
-                write!(f, "{} joins tier {tier} anew from {}", instance.name, instance.address)
+                write!(f, "{} joins tier {tier} again from {}", instance.name, instance.address)
             }
             Op::Renumber { instance, forgets, .. } => {
-                write!(f, "{} is not number {forgets} in Raft any more", instance.name)
+                write!(f, "{} gets a new Raft id in place of {forgets}", instance.name)
             }
             Op::SetInstanceState { instance, incarnation, state } => {
                 write!(f, "{instance} is {} in incarnation {incarnation}", state.name())
@@ -32,9 +32,9 @@ impl fmt::Display for Op {
             }
             Op::SetInSync { replicaset, in_sync, .. } => write!(f, "{replicaset} has in sync: {}", list(in_sync)),
             Op::HandOver { replicaset, to } => write!(f, "{replicaset} is to be handed over to {to}"),
-            Op::Recover { lost } => write!(f, "go on without {}", list(lost)),
+            Op::Recover { lost } => write!(f, "recover without {}", list(lost)),
             Op::RaiseFormat { format } => write!(f, "all instances read format {format}"),
-            Op::SetWeight { replicaset, weight } => write!(f, "{replicaset} weighs {weight}"),
+            Op::SetWeight { replicaset, weight } => write!(f, "{replicaset} has weight {weight}"),
             Op::AddTier { tier } => write!(f, "add tier {}", tier.name),
             Op::PutSetting { name, value } => write!(f, "set {name} to {value}"),
             Op::SchemaPrepare { change, .. } => write!(f, "prepare {}", describe(change)),
@@ -77,7 +77,7 @@ fn describe(change: &SchemaChange) -> String {
     }
 }
 
-/// Without constants: defaults and conditions may hold users' data.
+/// Describes an alteration without its constants: defaults and conditions may contain user data.
 fn altered(alteration: &Alteration) -> String {
     match alteration {
         Alteration::AddColumn { column } => format!("add column {} {}", column.name, column.ty),

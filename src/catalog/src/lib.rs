@@ -1,8 +1,8 @@
 //! The catalog crate: the cluster's replicated state machine.
 //!
-//! Entries of the Raft log come in, in the same order on every instance; the state and what the module has to act on
-//! go out. Nothing else changes what the cluster knows about itself: who belongs to it, which tables it has, who owns
-//! which buckets. Two instances at the same version have equal states, and `State::digest` proves it.
+//! Every instance applies the entries of the Raft log in the same order, and gets the new state and a list of changes
+//! for the module to act on. Nothing else changes the cluster's metadata: its members, its schema and the owners of
+//! buckets. Two instances at the same version have equal states, which `State::digest` verifies.
 
 pub mod access;
 mod alter;

@@ -1,8 +1,11 @@
-//! Who is master of a replicaset, and who holds its acknowledged writes.
+//! Operations that change a replicaset's master and its in-sync set.
 //!
-//! A term begins before its master does: `SetMaster` to the next term without a master, so that the old one can be
-//! fenced off, then `SetMaster` in that term with the member that was chosen and the rows that it begins with. Where no
-//! member is in sync yet, there is none to fence, and one step does both.
+//! A change of master takes two entries:
+//!
+//! 1. `SetMaster` begins the next term without a master, so that the old master can be fenced.
+//! 2. `SetMaster` in that term names the chosen member and the rows that it starts with.
+//!
+//! If no member is in sync yet, there is nothing to fence, and one entry does both.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
@@ -32,13 +35,13 @@ impl State {
             self.check_master(replicaset, master)?;
         }
         if fills && !is_first && kept.is_none() {
-            let message = format!("what the new master of replicaset \"{name}\" begins with is not said");
+            let message = format!("the switch point of the new master of replicaset \"{name}\" is missing");
             return Err(Error::new(Code::Argument, message));
         }
         let topology = self.topology.make_mut();
         if let Some(replicaset) = topology.replicasets.get_mut(name) {
             let before = std::mem::replace(&mut replicaset.master, master.cloned());
-            // The hand-over was asked of the old master: the next one may stay.
+            // The switchover request was addressed to the old master and does not apply to the new one.
             if master.is_some() {
                 replicaset.heir = None;
                 replicaset.chosen.take_if(|chosen| Some(&*chosen) != master);
@@ -60,16 +63,16 @@ impl State {
 
     pub(crate) fn hand_over(&mut self, name: &ReplicasetName, to: &InstanceName, version: u64) -> Changes {
         let replicaset = self.topology.replicaset(name)?;
-        let heir = self.topology.instance(to)?;
-        if heir.replicaset != *name {
-            let message = format!("instance \"{to}\" is a member of \"{}\", not of \"{name}\"", heir.replicaset);
+        let successor = self.topology.instance(to)?;
+        if successor.replicaset != *name {
+            let message = format!("instance \"{to}\" is a member of \"{}\", not of \"{name}\"", successor.replicaset);
             return Err(Error::new(Code::Argument, message));
         }
         if replicaset.master.as_ref() == Some(to) || replicaset.heir.as_ref() == Some(to) {
             return Ok(vec![]);
         }
-        if !heir.is_online() || !heir.stays() || !replicaset.in_sync.contains(to) {
-            return Err(conflict(format!("instance \"{to}\" is not online and in sync: it can not take over")));
+        if !successor.is_online() || !successor.stays() || !replicaset.in_sync.contains(to) {
+            return Err(conflict(format!("instance \"{to}\" is not online and in sync: it cannot become master")));
         }
         if let Some(replicaset) = self.topology.make_mut().replicasets.get_mut(name) {
             replicaset.heir = Some(to.clone());
@@ -108,7 +111,7 @@ impl State {
         }
         let wrong = |message: String| Err(Error::new(Code::Argument, message));
         if let Some(master) = replicaset.master.as_ref().filter(|master| !in_sync.contains(*master)) {
-            return wrong(format!("the master \"{master}\" of replicaset \"{name}\" is always in sync"));
+            return wrong(format!("the master \"{master}\" of replicaset \"{name}\" must stay in the in-sync set"));
         }
         if let Some(other) = in_sync.iter().find(|i| !self.topology.members(name).any(|member| member.name == **i)) {
             return wrong(format!("instance \"{other}\" is not a member of replicaset \"{name}\""));
@@ -117,14 +120,14 @@ impl State {
             self.topology.instances.get(*name).is_none_or(|i| !i.is_online() || i.transfer.is_some())
         };
         if let Some(other) = in_sync.difference(&replicaset.in_sync).find(absent) {
-            return Err(conflict(format!("instance \"{other}\" is not online: it can not be counted in")));
+            return Err(conflict(format!("instance \"{other}\" is not online and cannot join the in-sync set")));
         }
-        // The member may have been away since the master promised to wait for it.
+        // The member may have been offline since the master promised to wait for it.
         let is_stale = |name: &&InstanceName| {
             self.topology.instances.get(*name).map(|instance| instance.version) != promised.get(*name).copied()
         };
         if let Some(other) = in_sync.difference(&replicaset.in_sync).find(is_stale) {
-            return Err(conflict(format!("instance \"{other}\" has changed since the master counted on it")));
+            return Err(conflict(format!("instance \"{other}\" has changed since the master began to wait for it")));
         }
         let keeps_one = replicaset.in_sync.is_empty() || !in_sync.is_disjoint(&replicaset.in_sync);
         if in_sync.is_empty() || !keeps_one {
@@ -137,7 +140,7 @@ impl State {
         let topology = self.topology.make_mut();
         if let Some(replicaset) = topology.replicasets.get_mut(name) {
             replicaset.in_sync = in_sync.clone();
-            replicaset.heir.take_if(|heir| !in_sync.contains(heir));
+            replicaset.heir.take_if(|successor| !in_sync.contains(successor));
             replicaset.version = version;
         }
         topology.settle(name);

@@ -1,4 +1,4 @@
-//! Instances that join, restart and leave, and the replicaset that a newcomer is put into.
+//! Operations by which instances bootstrap the cluster, join, restart and leave.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::settings::Setting;
@@ -20,7 +20,7 @@ impl State {
     pub(crate) fn bootstrap(
         &mut self,
         (cluster, id): (&str, &str),
-        newcomer: &Newcomer,
+        joining: &Newcomer,
         tier: &TierSpec,
         settings: &BTreeMap<String, Value>,
         version: u64,
@@ -32,9 +32,9 @@ impl State {
         value::parse_uuid(id)?;
         check_tier(tier)?;
         if tier.bucket_count == 0 {
-            return Err(Error::new(Code::Config, "the tier that a cluster is founded with has buckets"));
+            return Err(Error::new(Code::Config, "the first tier of a cluster must have buckets"));
         }
-        let newcomer = check_newcomer(newcomer)?;
+        let joining = check_newcomer(joining)?;
         let mut changes = vec![Change::Cluster];
         let mut stored = (*self.settings).clone();
         for (name, value) in settings {
@@ -47,7 +47,7 @@ impl State {
         let cluster = Cluster { name: cluster.to_owned(), id: id.to_ascii_lowercase() };
         let topology = self.topology.make_mut();
         topology.tiers.insert(tier.name.clone(), new_tier(tier, version));
-        let (instance, replicaset) = topology.admit(&cluster, newcomer, (&tier.name, None), version)?;
+        let (instance, replicaset) = topology.admit(&cluster, joining, (&tier.name, None), version)?;
         topology.crown_founder(&instance, &replicaset);
         self.cluster = Some(cluster);
         changes.extend([Change::Tier(tier.name.clone()), Change::Replicaset(replicaset), Change::Instance(instance)]);
@@ -56,84 +56,85 @@ impl State {
 
     pub(crate) fn join(
         &mut self,
-        newcomer: &Newcomer,
+        joining: &Newcomer,
         tier: &TierName,
         replaces: Option<&str>,
         version: u64,
     ) -> Changes {
         let Some(cluster) = self.cluster.clone() else { return Err(not_bootstrapped()) };
-        let newcomer = check_newcomer(newcomer)?;
-        self.check_reads(&newcomer)?;
-        let namesake = self.topology.instances.get(&newcomer.name);
-        // What `set_labels` has set holds until the option changes.
-        let given = self.programs.given_labels.get(&newcomer.name);
+        let joining = check_newcomer(joining)?;
+        self.check_reads(&joining)?;
+        let existing = self.topology.instances.get(&joining.name);
+        // Labels set by `set_labels` stay in force until the configured labels change.
+        let given = self.programs.given_labels.get(&joining.name);
         let is_unchanged =
-            namesake.is_some() && given.map_or(newcomer.labels.is_empty(), |given| *given == newcomer.labels);
-        let labels = if is_unchanged { self.programs.labels.get(&newcomer.name) } else { Some(&newcomer.labels) };
+            existing.is_some() && given.map_or(joining.labels.is_empty(), |given| *given == joining.labels);
+        let labels = if is_unchanged { self.programs.labels.get(&joining.name) } else { Some(&joining.labels) };
         let record = self.topology.tier(tier).map_err(|mut error| {
-            error.hint.get_or_insert("make it with CREATE TIER".into());
+            error.hint.get_or_insert("create it with CREATE TIER".into());
             error
         })?;
-        if namesake.is_none_or(|known| !known.expelling || known.state == InstanceState::Expelled) {
-            record.check_inside(&newcomer.name, &newcomer.failure_domain, labels)?;
+        if existing.is_none_or(|known| !known.expelling || known.state == InstanceState::Expelled) {
+            record.check_inside(&joining.name, &joining.failure_domain, labels)?;
         }
-        if let Some(known) = namesake.filter(|known| known.state != InstanceState::Expelled) {
+        if let Some(known) = existing.filter(|known| known.state != InstanceState::Expelled) {
             let known = known.clone();
             return match replaces {
-                Some(uuid) if known.uuid == uuid && known.uuid != newcomer.uuid => {
-                    self.replace(&cluster, &known, newcomer, tier, version)
+                Some(uuid) if known.uuid == uuid && known.uuid != joining.uuid => {
+                    self.replace(&cluster, &known, joining, tier, version)
                 }
-                _ if newcomer.succeeds.as_ref() == Some(&known.name) && known.uuid != newcomer.uuid => {
+                _ if joining.succeeds.as_ref() == Some(&known.name) && known.uuid != joining.uuid => {
                     self.predecessor(&known.name, record)?;
-                    self.replace(&cluster, &known, newcomer, tier, version)
+                    self.replace(&cluster, &known, joining, tier, version)
                 }
-                _ => self.rejoin(&known, newcomer, tier, version),
+                _ => self.rejoin(&known, joining, tier, version),
             };
         }
-        if namesake.is_some_and(|expelled| expelled.uuid == newcomer.uuid) {
-            let message =
-                format!("instance \"{}\" was expelled and can not come back with its old data", newcomer.name);
+        if existing.is_some_and(|expelled| expelled.uuid == joining.uuid) {
+            let message = format!("instance \"{}\" was expelled and cannot rejoin with its old data", joining.name);
             return Err(Error::new(Code::NameTaken, message).with_hint("empty its data folder and start it again"));
         }
-        if let Some(twin) = self.topology.instances.values().find(|other| other.uuid == newcomer.uuid) {
-            let message =
-                format!("the data of instance \"{}\" can not be used under the name \"{}\"", twin.name, newcomer.name);
+        if let Some(duplicate) = self.topology.instances.values().find(|other| other.uuid == joining.uuid) {
+            let message = format!(
+                "the data of instance \"{}\" cannot be used under the name \"{}\"",
+                duplicate.name, joining.name
+            );
             return Err(Error::new(Code::NameTaken, message));
         }
         let record = self.topology.open_tier(tier)?;
-        let old = newcomer.succeeds.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
+        let old = joining.succeeds.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
         let inherited = old.as_ref().map(|old| old.replicaset.clone()).filter(|home| self.placement.owns_any(home));
-        let place = inherited.or_else(|| self.vacancy(&newcomer, record));
+        let place = inherited.or_else(|| self.vacancy(&joining, record));
         let topology = self.topology.make_mut();
-        topology.make_room(&newcomer.name)?;
+        topology.make_room(&joining.name)?;
         old.inspect(|old| topology.edit_instance(&old.name, version, |old| old.expelling = true));
-        let (instance, replicaset) = topology.admit(&cluster, newcomer, (tier, place), version)?;
+        let (instance, replicaset) = topology.admit(&cluster, joining, (tier, place), version)?;
         let tier = Change::Tier(tier.clone());
         Ok(vec![tier, Change::Replicaset(replicaset), Change::Instance(instance)])
     }
 
-    /// Refuses an instance whose build could not read what the others write.
-    fn check_reads(&self, newcomer: &Newcomer) -> Result<()> {
-        if newcomer.reads >= self.format {
+    /// Refuses an instance whose build cannot read the cluster's format.
+    fn check_reads(&self, joining: &Newcomer) -> Result<()> {
+        if joining.reads >= self.format {
             return Ok(());
         }
-        let Newcomer { name, reads, .. } = newcomer;
+        let Newcomer { name, reads, .. } = joining;
         let message =
             format!("the build of instance \"{name}\" reads format {reads}, and this cluster writes {}", self.format);
         Err(Error::new(Code::Config, message).with_hint("start it with the build that the other instances run"))
     }
 
-    /// The process of a known instance has started again.
-    fn rejoin(&mut self, known: &Instance, newcomer: Newcomer, tier: &TierName, version: u64) -> Changes {
+    /// Records the restart of a known instance.
+    fn rejoin(&mut self, known: &Instance, joining: Newcomer, tier: &TierName, version: u64) -> Changes {
         let name = &known.name;
-        if known.uuid != newcomer.uuid {
+        if known.uuid != joining.uuid {
             return Err(Error::new(Code::NameTaken, format!("instance \"{name}\" exists already, with other data"))
                 .with_hint("choose another name, or expel the old instance first, or name it in `replaces`"));
         }
         check_same_tier(known, tier)?;
         let back = Instance {
-            address: newcomer.address,
-            failure_domain: newcomer.failure_domain,
+            address: joining.address,
+            failure_domain: joining.failure_domain,
             incarnation: known.incarnation.saturating_add(1),
             state: if known.state == InstanceState::Joining { known.state } else { InstanceState::Offline },
             version,
@@ -141,20 +142,20 @@ impl State {
         };
         self.topology.make_mut().instances.insert(name.clone(), back);
         let mut changes = vec![Change::Instance(name.clone())];
-        // A master that restarts begins another term: the others in sync say first what they have, and what it has
-        // itself by now is the beginning that all have to have.
+        // A restarted master begins a new term: the other in-sync members first report their vector clocks, and the
+        // rows that it has now become the switch point that all of them must reach.
         let replicaset = self.topology.replicaset(&known.replicaset)?;
         if replicaset.master.as_ref() == Some(name) && self.topology.members(&replicaset.name).count() > 1 {
             let (replicaset, term) = (replicaset.name.clone(), replicaset.master_term + 1);
             changes.extend(self.set_master(&replicaset, term, (None, None), version)?);
         }
-        if newcomer.lost_power {
+        if joining.lost_power {
             changes.extend(self.count_out(name, &known.replicaset, version));
         }
         Ok(changes)
     }
 
-    /// Removes a member from the in-sync set, unless it is the only one there: then no other has everything.
+    /// Removes a member from the in-sync set, unless it is the only one: then no other member has all writes.
     fn count_out(&mut self, name: &InstanceName, replicaset: &ReplicasetName, version: u64) -> Option<Change> {
         let replicaset = self.topology.make_mut().replicasets.get_mut(replicaset)?;
         if replicaset.in_sync.len() < 2 || !replicaset.in_sync.remove(name) {
@@ -165,65 +166,65 @@ impl State {
         Some(Change::Replicaset(replicaset.name.clone()))
     }
 
-    /// A known instance has discarded its data and rejoins its replicaset without data. Nothing counts on the old data
-    /// any more, and Raft knows the newcomer under another number: the votes of the old one were discarded too.
+    /// Records that a known instance discarded its data and rejoins its replicaset empty. It leaves the in-sync set and
+    /// gets a new Raft id, because its Raft votes were discarded too.
     fn replace(
         &mut self,
         cluster: &Cluster,
         known: &Instance,
-        newcomer: Newcomer,
+        joining: Newcomer,
         tier: &TierName,
         version: u64,
     ) -> Changes {
         let name = &known.name;
         check_same_tier(known, tier)?;
-        if let Some(twin) = self.topology.instances.values().find(|other| other.uuid == newcomer.uuid) {
-            let message = format!("instance \"{}\" has this UUID already", twin.name);
+        if let Some(duplicate) = self.topology.instances.values().find(|other| other.uuid == joining.uuid) {
+            let message = format!("instance \"{}\" has this UUID already", duplicate.name);
             return Err(Error::new(Code::NameTaken, message));
         }
         let replicaset = self.topology.replicaset(&known.replicaset)?;
         let is_lone_spare = self.has_tiers()
             && !self.placement.holds_rows(&replicaset.name)
             && self.topology.members(&replicaset.name).count() == 1;
-        if known.transfer.is_some() || is_lone_spare && newcomer.succeeds.is_some() {
-            return self.arrive(cluster, known, newcomer, version);
+        if known.transfer.is_some() || is_lone_spare && joining.succeeds.is_some() {
+            return self.arrive(cluster, known, joining, version);
         }
         if replicaset.master.as_ref() == Some(name) {
             return Err(conflict(format!("instance \"{name}\" is the master of \"{}\"", replicaset.name)));
         }
         if replicaset.in_sync.iter().eq([name]) {
-            return Err(conflict(format!("instance \"{name}\" is the last in sync of \"{}\"", replicaset.name)));
+            return Err(conflict(format!("instance \"{name}\" is the last in-sync member of \"{}\"", replicaset.name)));
         }
         let topology = self.topology.make_mut();
         topology.raft_id_last += 1;
-        let anew = Instance {
+        let rejoined = Instance {
             raft_id: topology.raft_id_last,
-            uuid: newcomer.uuid,
-            address: newcomer.address,
-            failure_domain: newcomer.failure_domain,
+            uuid: joining.uuid,
+            address: joining.address,
+            failure_domain: joining.failure_domain,
             incarnation: known.incarnation.saturating_add(1),
             state: InstanceState::Joining,
             version,
             ..known.clone()
         };
-        topology.instances.insert(name.clone(), anew);
-        let counted_out = self.count_out(name, &known.replicaset, version);
-        Ok(std::iter::once(Change::Instance(name.clone())).chain(counted_out).collect())
+        topology.instances.insert(name.clone(), rejoined);
+        let removed = self.count_out(name, &known.replicaset, version);
+        Ok(std::iter::once(Change::Instance(name.clone())).chain(removed).collect())
     }
 
-    /// An instance that was set free has discarded its data, and joins its next replicaset.
-    fn arrive(&mut self, cluster: &Cluster, known: &Instance, newcomer: Newcomer, version: u64) -> Changes {
+    /// Puts a transferred instance, which has discarded its data, into its next replicaset.
+    fn arrive(&mut self, cluster: &Cluster, known: &Instance, joining: Newcomer, version: u64) -> Changes {
         let tier = self.topology.tier(&known.tier)?;
         let wanted = known
             .transfer
             .as_ref()
             .and_then(|transfer| transfer.to.clone())
             .filter(|to| !self.topology.is_draining(to));
-        let place = wanted.or_else(|| self.vacancy(&newcomer, tier));
+        let place = wanted.or_else(|| self.vacancy(&joining, tier));
         let topology = self.topology.make_mut();
-        let (name, replicaset) = topology.admit(cluster, newcomer, (&known.tier, place), version)?;
-        topology.edit_instance(&name, version, |anew| {
-            (anew.incarnation, anew.expelling) = (known.incarnation.saturating_add(1), known.expelling)
+        let (name, replicaset) = topology.admit(cluster, joining, (&known.tier, place), version)?;
+        topology.edit_instance(&name, version, |rejoined| {
+            (rejoined.incarnation, rejoined.expelling) = (known.incarnation.saturating_add(1), known.expelling)
         });
         let mut changes = self.vacate(&known.replicaset, &name, version);
         changes.extend([
@@ -234,24 +235,24 @@ impl State {
         Ok(changes)
     }
 
-    /// A known instance comes back with its rows and without its Raft log, which has lost its end. Raft knows it under
-    /// another number, since what the old one has promised is forgotten; and while others are in sync, nothing counts
-    /// on rows that may be lost too. A request that comes twice, or late, changes nothing.
-    pub(crate) fn renumber(&mut self, newcomer: &Newcomer, tier: &TierName, forgets: RaftId, version: u64) -> Changes {
-        let newcomer = check_newcomer(newcomer)?;
-        self.check_reads(&newcomer)?;
-        let name = &newcomer.name;
-        let known = self.topology.instances.get(name).filter(|known| known.uuid == newcomer.uuid);
+    /// Gives a new Raft id to an instance that kept its rows but lost the end of its Raft log, and so its promises to
+    /// Raft. Its rows may be incomplete too, so it leaves the in-sync set if other members are in it. A duplicate or
+    /// late request changes nothing.
+    pub(crate) fn renumber(&mut self, joining: &Newcomer, tier: &TierName, forgets: RaftId, version: u64) -> Changes {
+        let joining = check_newcomer(joining)?;
+        self.check_reads(&joining)?;
+        let name = &joining.name;
+        let known = self.topology.instances.get(name).filter(|known| known.uuid == joining.uuid);
         let known = known.filter(|known| known.state != InstanceState::Expelled).cloned();
         let known = known.ok_or_else(|| {
-            let message = format!("instance \"{name}\" is no member of this cluster any more");
+            let message = format!("instance \"{name}\" is no longer a member of this cluster");
             Error::new(Code::NameTaken, message).with_hint("to join again, start it with an empty data_dir")
         })?;
         if known.raft_id != forgets {
             return Ok(vec![]);
         }
-        let newcomer = Newcomer { lost_power: true, ..newcomer };
-        let changes = self.rejoin(&known, newcomer, tier, version)?;
+        let joining = Newcomer { lost_power: true, ..joining };
+        let changes = self.rejoin(&known, joining, tier, version)?;
         let topology = self.topology.make_mut();
         topology.raft_id_last += 1;
         if let Some(instance) = topology.instances.get_mut(&known.name) {
@@ -281,7 +282,7 @@ impl State {
             }
             InstanceState::Expelled => return self.finish_expel(&instance.clone(), version),
             InstanceState::Online if instance.transfer.is_some() => {
-                return Err(conflict(format!("instance \"{name}\" is to discard its rows")));
+                return Err(conflict(format!("instance \"{name}\" must discard its rows first")));
             }
             InstanceState::Online | InstanceState::Offline => {}
         }
@@ -321,11 +322,11 @@ impl State {
             let other_way = if what == "tier" {
                 "move its tables away and DROP TIER"
             } else {
-                "stop the process to end the cluster"
+                "stop the process to shut the cluster down"
             };
             Err(Error::new(
                 Code::Argument,
-                format!("instance \"{name}\" is the last of its {what} and can not be expelled"),
+                format!("instance \"{name}\" is the last of its {what} and cannot be expelled"),
             )
             .with_hint(format!("add another instance first, or {other_way}")))
         };
@@ -334,8 +335,8 @@ impl State {
             return last_of("cluster");
         }
         let owns_buckets = self.placement.owns_any(&instance.replicaset);
-        let mut tier_mates = self.topology.instances.values().filter(|other| other.tier == instance.tier);
-        if owns_buckets && !tier_mates.any(|other| stays(&other)) {
+        let mut same_tier = self.topology.instances.values().filter(|other| other.tier == instance.tier);
+        if owns_buckets && !same_tier.any(|other| stays(&other)) {
             return last_of("tier");
         }
         if let Some(instance) = self.topology.make_mut().instances.get_mut(name) {
@@ -345,11 +346,11 @@ impl State {
         Ok(vec![Change::Instance(name.clone())])
     }
 
-    /// The last step of an expulsion. What must be true by then is checked here, whichever instance proposes it.
+    /// Performs the last step of an expulsion. Checks the preconditions itself, whichever instance proposed it.
     fn finish_expel(&mut self, instance: &Instance, version: u64) -> Changes {
         let name = &instance.name;
         if !instance.expelling {
-            return Err(conflict(format!("nobody asked to expel instance \"{name}\"")));
+            return Err(conflict(format!("expulsion of instance \"{name}\" was not requested")));
         }
         let replicaset = self.topology.replicaset(&instance.replicaset)?;
         if replicaset.master.as_ref() == Some(name) {
@@ -375,7 +376,7 @@ impl State {
         if weight > WEIGHT_MAX {
             return Err(Error::new(
                 Code::Argument,
-                format!("a weight is a number from 0 to {WEIGHT_MAX}, not {weight}"),
+                format!("weight must be a number from 0 to {WEIGHT_MAX}, not {weight}"),
             ));
         }
         let record = self.topology.replicaset(name)?;
@@ -403,7 +404,7 @@ impl State {
         let offset = ends.fold(self.topology.bucket_last, u32::max).checked_next_multiple_of(tier.bucket_count.max(1));
         let Some(bucket_offset) = offset.filter(|offset| *offset <= sharding::map::BUCKET_ID_MAX - tier.bucket_count)
         else {
-            return Err(Error::new(Code::LimitExceeded, "the numbers for buckets are used up"));
+            return Err(Error::new(Code::LimitExceeded, "bucket ids are exhausted"));
         };
         let topology = self.topology.make_mut();
         topology.bucket_last = bucket_offset + tier.bucket_count;
@@ -413,11 +414,12 @@ impl State {
 }
 
 impl Topology {
-    /// Gives a newcomer its Raft id and its replicaset, a new one if none is named. The tier is known to exist.
+    /// Gives a joining instance its Raft id and replicaset, creating a replicaset if none is given. The tier must
+    /// exist.
     fn admit(
         &mut self,
         cluster: &Cluster,
-        newcomer: Newcomer,
+        joining: Newcomer,
         (tier, place): (&TierName, Option<ReplicasetName>),
         version: u64,
     ) -> Result<(InstanceName, ReplicasetName)> {
@@ -427,13 +429,13 @@ impl Topology {
         };
         self.raft_id_last += 1;
         let instance = Instance {
-            name: newcomer.name,
+            name: joining.name,
             raft_id: self.raft_id_last,
-            uuid: newcomer.uuid,
+            uuid: joining.uuid,
             replicaset: replicaset.clone(),
             tier: tier.clone(),
-            address: newcomer.address,
-            failure_domain: newcomer.failure_domain,
+            address: joining.address,
+            failure_domain: joining.failure_domain,
             incarnation: 1,
             state: InstanceState::Joining,
             expelling: false,
@@ -453,7 +455,7 @@ impl Topology {
         version: u64,
     ) -> Result<ReplicasetName> {
         let Some(record) = self.tiers.get_mut(tier) else {
-            return Err(Error::internal(format!("tier \"{tier}\" went missing")));
+            return Err(Error::internal(format!("tier \"{tier}\" does not exist")));
         };
         record.replicasets_made += 1;
         record.version = version;
@@ -478,7 +480,7 @@ impl Topology {
         Ok(name)
     }
 
-    /// The instance that bootstraps a cluster is online by doing so, and the first master.
+    /// Makes the bootstrapping instance online and the first master.
     fn crown_founder(&mut self, instance: &InstanceName, replicaset: &ReplicasetName) {
         if let Some(instance) = self.instances.get_mut(instance) {
             instance.state = InstanceState::Online;
@@ -491,7 +493,7 @@ impl Topology {
         self.settle(replicaset);
     }
 
-    /// A replicaset is ready once it has had a master and all its members in sync, and stays so.
+    /// Marks a replicaset `Ready` once it has a master and `replication_factor` members in sync.
     pub(crate) fn settle(&mut self, name: &ReplicasetName) {
         let Some(replicaset) = self.replicasets.get_mut(name) else { return };
         let wanted = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor) as usize;
@@ -500,9 +502,9 @@ impl Topology {
         }
     }
 
-    /// Makes room for a newcomer: forgets the instance that was expelled first when there are too many records.
-    fn make_room(&mut self, newcomer: &InstanceName) -> Result<()> {
-        if self.instances.len() < INSTANCES_MAX || self.instances.contains_key(newcomer) {
+    /// Deletes the record of the earliest expelled instance if the limit on records is reached.
+    fn make_room(&mut self, joining: &InstanceName) -> Result<()> {
+        if self.instances.len() < INSTANCES_MAX || self.instances.contains_key(joining) {
             return Ok(());
         }
         let expelled = self.instances.values().filter(|i| i.state == InstanceState::Expelled);
@@ -528,7 +530,7 @@ fn new_tier(spec: &TierSpec, version: u64) -> Tier {
     }
 }
 
-/// A UUID that every instance derives alike: a hash, with the bits that mark version 8 (free form).
+/// Derives a UUID deterministically: a hash, with the bits that mark version 8 (custom).
 fn derived_uuid(cluster_id: &str, name: &str) -> String {
     let mut bytes = xxh3_128(format!("{cluster_id}/{name}").as_bytes()).to_be_bytes();
     bytes[6] = bytes[6] & 0x0f | 0x80;
@@ -550,7 +552,7 @@ fn check_same_tier(known: &Instance, tier: &TierName) -> Result<()> {
         return Ok(());
     }
     let message =
-        format!("instance \"{}\" belongs to tier \"{}\" and can not change to \"{tier}\"", known.name, known.tier);
+        format!("instance \"{}\" belongs to tier \"{}\" and cannot change to \"{tier}\"", known.name, known.tier);
     Err(Error::new(Code::Config, message))
 }
 
@@ -564,7 +566,7 @@ pub(crate) fn check_tier(tier: &TierSpec) -> Result<()> {
         let given = tier.replication_factor;
         return Err(Error::new(
             Code::Config,
-            format!("a replication factor is 1 to {REPLICATION_FACTOR_MAX}, not {given}"),
+            format!("replication factor must be 1 to {REPLICATION_FACTOR_MAX}, not {given}"),
         ));
     }
     if tier.bucket_count > sharding::map::BUCKETS_MAX {
@@ -574,27 +576,27 @@ pub(crate) fn check_tier(tier: &TierSpec) -> Result<()> {
     Ok(())
 }
 
-/// Checks what an instance says of itself; returns it with its UUID in lower case.
-fn check_newcomer(newcomer: &Newcomer) -> Result<Newcomer> {
-    check_name("instance", newcomer.name.as_str())?;
-    check_text("address", &newcomer.address, ADDRESS_BYTES_MAX)?;
-    if newcomer.failure_domain.len() > DOMAINS_MAX {
+/// Validates the description of a joining instance; returns it with its UUID in lower case.
+fn check_newcomer(joining: &Newcomer) -> Result<Newcomer> {
+    check_name("instance", joining.name.as_str())?;
+    check_text("address", &joining.address, ADDRESS_BYTES_MAX)?;
+    if joining.failure_domain.len() > DOMAINS_MAX {
         return Err(Error::new(Code::Config, format!("an instance has {DOMAINS_MAX} failure domains at most")));
     }
-    for (key, value) in &newcomer.failure_domain {
+    for (key, value) in &joining.failure_domain {
         check_text("name of a failure domain", key, NAME_BYTES_MAX)?;
         check_text("value of a failure domain", value, NAME_BYTES_MAX)?;
     }
-    let uuid = Value::Uuid(value::parse_uuid(&newcomer.uuid)?).to_string();
-    Ok(Newcomer { uuid, ..newcomer.clone() })
+    let uuid = Value::Uuid(value::parse_uuid(&joining.uuid)?).to_string();
+    Ok(Newcomer { uuid, ..joining.clone() })
 }
 
-/// Names are used in file names, metrics and URLs, so they are plain.
+/// Names appear in file names, metrics and URLs, so only simple characters are allowed.
 fn check_name(what: &str, name: &str) -> Result<()> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(plain) {
         let shown: String = name.chars().take(NAME_BYTES_MAX).collect();
-        return Err(Error::new(Code::Config, format!("\"{shown}\" can not be the name of a {what}"))
+        return Err(Error::new(Code::Config, format!("\"{shown}\" is not a valid {what} name"))
             .with_hint(format!("1 to {NAME_BYTES_MAX} letters, digits, underscores, hyphens and dots")));
     }
     Ok(())
@@ -602,7 +604,10 @@ fn check_name(what: &str, name: &str) -> Result<()> {
 
 fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<()> {
     if text.is_empty() || text.len() > bytes_max || text.contains(char::is_control) {
-        return Err(Error::new(Code::Config, format!("the {what} of an instance is 1 to {bytes_max} bytes of text")));
+        return Err(Error::new(
+            Code::Config,
+            format!("the {what} of an instance must be 1 to {bytes_max} bytes of text"),
+        ));
     }
     Ok(())
 }

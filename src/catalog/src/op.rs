@@ -1,4 +1,4 @@
-//! What can be asked of the catalog: an operation, and the guard under which it holds.
+//! Catalog operations, the guards under which they apply, and their encoding as Raft log entries.
 
 use crate::placement::MoveId;
 use crate::programs::ProgramChange;
@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 use sharding::{BucketRange, Tenure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first format with users, roles, rights and routines.
+/// The first format with users, roles, privileges and routines.
 pub const ACCESS: Format = Format(3);
-/// The first format with batches of schema changes, and columns that are converted.
+/// The first format with batches of schema changes and column type conversion.
 pub const BATCHES: Format = Format(4);
 /// The first format with roles, tasks, schedules and labels.
 pub const PROGRAMS: Format = Format(5);
-/// The first format with several tiers, rules, and balancing by fullness.
+/// The first format with several tiers, placement rules and balancing by memory usage.
 pub const TIERS: Format = Format(6);
 /// The first format with the log entries and fields that `docs/architecture/catalog.md` lists for it.
 pub const FORMAT_7: Format = Format(7);
@@ -30,32 +30,31 @@ pub const FORMAT_7: Format = Format(7);
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Op {
-    /// The first entry of a cluster: it exists, with its first instance as the master of its first replicaset.
+    /// Creates the cluster, with its first instance as the master of its first replicaset. Always the first entry.
     Bootstrap {
         cluster: String,
-        /// The cluster's id, a UUID as text.
+        /// The cluster's id, a UUID as a string.
         id: String,
         instance: Newcomer,
         tier: TierSpec,
         settings: BTreeMap<String, Value>,
     },
-    /// An instance joins, or comes back after a restart (same name and UUID) under its next incarnation.
+    /// Adds an instance, or records its restart (same name and UUID) with the next incarnation.
     Join {
         instance: Newcomer,
         tier: TierName,
-        /// The UUID of the data that this instance of the same name has discarded, because it had diverged.
+        /// The previous UUID of this instance, if it has discarded its data after diverging.
         #[serde(default)]
         replaces: Option<String>,
     },
-    /// A known instance comes back with its rows and without its Raft log, which has lost its end: Raft is to know it under
-    /// another number.
+    /// Gives a new Raft id to a known instance that kept its rows but lost the end of its Raft log.
     Renumber {
         instance: Newcomer,
         tier: TierName,
-        /// The Raft id that it had.
+        /// Its previous Raft id.
         forgets: RaftId,
     },
-    /// What the governor found out about an instance in this incarnation.
+    /// Records the state that the governor observed for this incarnation of an instance.
     SetInstanceState {
         instance: InstanceName,
         incarnation: u64,
@@ -66,17 +65,17 @@ pub enum Op {
         incarnation: u64,
         address: String,
     },
-    /// The instance is to leave. The governor sees to it step by step and ends with `SetInstanceState` to Expelled.
+    /// Marks the instance for expulsion. The governor does the remaining steps and finally sets it to `Expelled`.
     Expel {
         instance: InstanceName,
     },
-    /// Begins master term `term` (one above the current), with a master where no member is in sync yet and without one
-    /// otherwise, or names the master of the current term while it has none.
+    /// Either begins master term `term` (one above the current), or sets the master of a current term that has none. A
+    /// new term begins with a master only if no member is in sync yet.
     SetMaster {
         replicaset: ReplicasetName,
         term: u64,
         master: Option<InstanceName>,
-        /// The rows that a master that takes over begins with; None for a first one.
+        /// The rows that the new master starts its term with; None for the first master.
         kept: Option<Kept>,
     },
     /// The members whose acknowledgement a write needs.
@@ -84,21 +83,21 @@ pub enum Op {
         replicaset: ReplicasetName,
         term: u64,
         in_sync: BTreeSet<InstanceName>,
-        /// For each member that is added to the in-sync set: the version of its record from which on the master
-        /// acknowledges nothing without it.
+        /// For each added member: the version of its record since which the master waits for it before acknowledging a
+        /// write.
         promised: BTreeMap<InstanceName, u64>,
     },
-    /// The master is to hand over to this member, which is in sync and online.
+    /// Requests a switchover to this member, which must be in sync and online.
     HandOver {
         replicaset: ReplicasetName,
         to: InstanceName,
     },
-    /// A majority of the voters is gone for good: the cluster goes on without these instances. Never proposed: the log
-    /// of the instance that was chosen to go on begins with it.
+    /// Removes these instances after a majority of the voters was permanently lost. Never proposed: it is written
+    /// directly at the start of the log of the instance chosen for recovery.
     Recover {
         lost: BTreeSet<InstanceName>,
     },
-    /// Every instance reads this format: from here on it may be written.
+    /// Allows this format to be written, now that every instance can read it.
     RaiseFormat {
         format: Format,
     },
@@ -114,21 +113,21 @@ pub enum Op {
         name: String,
         value: Value,
     },
-    /// Announces a schema change; one at a time. `timeout_ms` 0 takes the setting `schema_timeout_s`.
+    /// Starts a schema change; only one can be pending. A `timeout_ms` of 0 means the setting `schema_timeout_s`.
     SchemaPrepare {
         change: SchemaChange,
         timeout_ms: u64,
-        /// The user who asks, whose rights at this place of the log count.
+        /// The requesting user, whose privileges are checked at this position in the log.
         #[serde(default = "admin", skip_serializing_if = "is_admin")]
         by: RoleId,
     },
-    /// Changes users, roles and rights, as one of them asks.
+    /// Changes users, roles or privileges on behalf of the user `by`.
     ChangeAccess {
         change: AccessChange,
         by: RoleId,
     },
     Programs(ProgramChange),
-    /// Changes tiers and rules, as a user asks.
+    /// Changes tiers or placement rules on behalf of the user `by`.
     ChangePlacement {
         change: PlacementChange,
         by: RoleId,
@@ -152,7 +151,8 @@ pub enum Op {
         from: ReplicasetName,
         to: ReplicasetName,
     },
-    /// The destination has everything and the source takes no more writes; both promise so for their tenure only.
+    /// Switches the owner: the destination has all rows and the source accepts no more writes. Both guarantees hold
+    /// only for the given tenures.
     MoveFinish {
         id: MoveId,
         source: Tenure,
@@ -162,17 +162,17 @@ pub enum Op {
         id: MoveId,
         reason: String,
     },
-    /// The side that had a copy to delete has deleted it.
+    /// Removes the record of a move once the leftover copy has been deleted.
     MoveDone {
         id: MoveId,
     },
-    /// Numbers `from`, `from` + increment, ... of a sequence, `count` of them or as many as there are, for the proposer.
+    /// Leases up to `count` numbers of a sequence to the proposer, starting at `from`.
     SequenceLease {
         id: SequenceId,
         from: i64,
         count: u32,
     },
-    /// Rows of a global table. The catalog does not hold them: the module applies `changes`, whose form is its own.
+    /// Writes rows of a global table. The catalog does not store them: only the module decodes and applies `changes`.
     GlobalWrite {
         table: TableId,
         /// `Table::version` that the changes were made for.
@@ -186,7 +186,7 @@ fn admin() -> RoleId {
     ADMIN
 }
 
-/// Fields that came with a later format are not written while they have their defaults.
+/// Used to skip fields of later formats while they have their default values.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -196,7 +196,7 @@ fn is_admin(by: &RoleId) -> bool {
 }
 
 impl Op {
-    /// Whether it changes the schema, rights, settings or members: not what the cluster decides by itself all the time.
+    /// Whether the operation changes the schema, privileges, settings or membership, unlike routine automatic ones.
     pub fn is_administrative(&self) -> bool {
         if let Op::Programs(change) = self {
             return change.is_administrative();
@@ -226,8 +226,8 @@ impl Op {
         )
     }
 
-    /// Whether the same operation may be proposed again, unchanged, after a conflict. Otherwise it was planned on what
-    /// has changed since, and has to be planned again.
+    /// Whether the operation may be proposed again unchanged after a conflict. If not, it was planned on outdated state
+    /// and must be planned again.
     pub fn is_resendable(&self) -> bool {
         match self {
             Op::Join { .. }
@@ -305,7 +305,7 @@ pub enum Guard {
     Catalog(u64),
     /// A part is at this version; 0 means that it does not exist.
     Part { part: Part, version: u64 },
-    /// The entry is a step of a role's migration, whose ticket still is this: see `programs::migration`.
+    /// The entry is a step of a role's migration, and this ticket is still current: see `programs::migration`.
     Migration { role: String, ticket: u64 },
 }
 
@@ -316,7 +316,7 @@ pub struct Entry {
     pub guard: Guard,
 }
 
-/// How deep an encoded entry may nest. The decoder recurses, and a fiber's stack is small.
+/// Maximum nesting depth of an encoded entry. The decoder recurses, and a fiber's stack is small.
 pub(crate) const DEPTH_MAX: usize = 48;
 
 impl Entry {
@@ -328,16 +328,16 @@ impl Entry {
         Self { op, guard }
     }
 
-    /// The entry for the log: a byte with its format, then MessagePack with field names.
+    /// Encodes the entry for the log: a format byte, then MessagePack with field names.
     ///
-    /// Errors: `Internal` when the encoder refuses, which no entry makes it do.
+    /// Errors: `Internal` if encoding fails, which cannot happen for any entry.
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         encode(self, self.op.format())
     }
 
-    /// Reads what `to_bytes` wrote, as a build that knows formats up to `reads`.
+    /// Decodes the output of `to_bytes`. `reads` is the newest format that this build supports.
     ///
-    /// Errors: `Corrupted` for anything else; a newer format says so.
+    /// Errors: `Corrupted` for invalid bytes; for a newer format the message says so.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let entry: Self = decode("a log entry", bytes, reads)?;
         entry.op.format().check("a log entry", reads)?;
@@ -345,11 +345,11 @@ impl Entry {
     }
 }
 
-/// A byte with the format, then MessagePack with field names, so that fields can be added.
+/// Writes a format byte, then MessagePack with field names, so that fields can be added later.
 pub(crate) fn encode<T: Serialize>(value: &T, format: Format) -> Result<Vec<u8>> {
     let mut bytes = vec![format.0];
     let mut serializer = rmp_serde::Serializer::new(&mut bytes).with_struct_map();
-    value.serialize(&mut serializer).map_err(|e| Error::internal(format!("the catalog can not be encoded: {e}")))?;
+    value.serialize(&mut serializer).map_err(|e| Error::internal(format!("cannot encode the catalog: {e}")))?;
     Ok(bytes)
 }
 
@@ -359,5 +359,5 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8], reads:
     Format(*format).check(what, reads)?;
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(body);
     deserializer.set_max_depth(DEPTH_MAX);
-    T::deserialize(&mut deserializer).map_err(|e| corrupted(format!("the bytes of {what} can not be read: {e}")))
+    T::deserialize(&mut deserializer).map_err(|e| corrupted(format!("cannot decode {what}: {e}")))
 }

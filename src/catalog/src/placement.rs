@@ -1,4 +1,4 @@
-//! Who owns which buckets, and the moves under way.
+//! Bucket ownership: the bucket map of each tier, and the moves in progress.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::op::{FORMAT_7, is_default};
@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 /// Counts moves; never reused.
 pub type MoveId = u64;
 
-/// Moves that can be under way at once.
+/// Maximum number of concurrent moves.
 pub const MOVES_MAX: usize = 1000;
 
-/// Buckets on their way from one replicaset to another. The record stays until the copy that is left over is deleted.
+/// A move of buckets from one replicaset to another. The record stays until the leftover copy is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub id: MoveId,
@@ -48,7 +48,7 @@ pub struct Placement {
     pub maps: BTreeMap<TierName, TierMap>,
     pub moves: BTreeMap<MoveId, Move>,
     move_id_last: MoveId,
-    /// The tiers in which moves have begun and not reached their aim, each with a bound on the buckets of a move.
+    /// The tiers that are being balanced, each with a limit on the number of buckets in a move.
     #[serde(default, skip_serializing_if = "is_default")]
     pub balancing: BTreeMap<TierName, u32>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -59,7 +59,7 @@ pub struct Placement {
     /// The last relocations that were cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cancelled: Vec<u64>,
-    /// The buckets that came to their owner by a move in format 7 or later, of which its data has a receipt.
+    /// The buckets that reached their owner by a move in format 7 or later. The owner's data has a receipt for them.
     #[serde(default, skip_serializing_if = "RangeMap::is_empty")]
     pub received: RangeMap<()>,
 }
@@ -84,27 +84,28 @@ impl Placement {
         self.owns_any(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
     }
 
-    /// Drops the records of some moves.
+    /// Deletes the records of the matching moves.
     pub(crate) fn forget(&mut self, is_dropped: impl Fn(&Move) -> bool) -> Vec<Change> {
         self.moves.extract_if(.., |_, m| is_dropped(m)).map(|(id, _)| Change::Move(id)).collect()
     }
 }
 
 impl State {
-    /// Whether a move concerns only its destination now, which has a partial copy to delete. The source may give the
-    /// buckets to others meanwhile, and leave.
+    /// Whether a move was aborted and now concerns only its destination, which must delete a partial copy. Meanwhile
+    /// the source may move the buckets elsewhere, or leave.
     pub fn is_detached(&self, record: &Move) -> bool {
         record.phase == MovePhase::Aborted && self.format >= FORMAT_7
     }
 
-    /// Whether a replicaset has to stay. What it got by a move that was given up needs no deleting when it goes.
+    /// Whether a replicaset owns buckets or is needed by a move. A partial copy from an aborted move does not count: it
+    /// disappears with the replicaset.
     pub fn needs(&self, replicaset: &ReplicasetName) -> bool {
         let gives = |m: &Move| m.from == *replicaset && !self.is_detached(m);
         let takes = |m: &Move| m.to == *replicaset && m.phase != MovePhase::Aborted;
         self.placement.owns_any(replicaset) || self.placement.moves.values().any(|m| gives(m) || takes(m))
     }
 
-    /// Drops the moves of a replicaset that is no more: no member is left to delete a copy.
+    /// Deletes the moves of a removed replicaset: no member is left to clean up after them.
     pub(crate) fn forget_moves_of(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
         let before = self.clone();
         self.placement.make_mut().forget(|m| m.to == *replicaset || m.from == *replicaset && !before.is_detached(m))
@@ -139,7 +140,7 @@ impl State {
         Ok(vec![Change::Buckets(tier.clone())])
     }
 
-    /// A replicaset that can be given buckets: of the tier, with a master.
+    /// Checks that a replicaset can own buckets: it belongs to the tier and has a master.
     fn require_owner(&self, tier: &TierName, owner: &ReplicasetName) -> Result<()> {
         let replicaset = self.topology.replicaset(owner)?;
         if replicaset.tier != *tier {
@@ -162,13 +163,13 @@ impl State {
         self.require_owner(tier, from)?;
         self.require_owner(tier, to)?;
         if self.holds_moves_back() {
-            return Err(conflict("a schema change goes through the rows of a table".into()));
+            return Err(conflict("buckets cannot move while a schema change scans a table".into()));
         }
         if self.is_relocating(tier, from) || self.is_relocating(tier, to) {
             return Err(conflict(format!("rows are entering or leaving tier \"{tier}\"")));
         }
         if from == to {
-            return Err(Error::new(Code::Argument, format!("a move from \"{from}\" to itself")));
+            return Err(Error::new(Code::Argument, format!("cannot move buckets from \"{from}\" to itself")));
         }
         let Some(map) = self.placement.map(tier).filter(|map| map.owns(from, buckets)) else {
             return Err(conflict(format!("replicaset \"{from}\" does not own all of the buckets {buckets}")));
@@ -178,7 +179,7 @@ impl State {
             return Err(conflict(format!("move {} of the buckets {} is not over yet", other.id, other.buckets)));
         }
         if self.placement.moves.len() >= MOVES_MAX {
-            return Err(Error::new(Code::LimitExceeded, format!("{MOVES_MAX} moves at most at a time")));
+            return Err(Error::new(Code::LimitExceeded, format!("at most {MOVES_MAX} moves can run at a time")));
         }
         let epoch = map.epoch_of(buckets).saturating_add(1);
         if self.has_tiers() {
@@ -221,7 +222,7 @@ impl State {
         Ok(vec![Change::Move(id)])
     }
 
-    /// Aborts those of these moves that still copy.
+    /// Aborts the matching moves that are still copying.
     pub(crate) fn abort_moves(&mut self, which: impl Fn(&Move) -> bool, version: u64) -> Vec<Change> {
         let ids: Vec<MoveId> = self.placement.moves.values().filter(|m| which(m)).map(|m| m.id).collect();
         ids.into_iter().filter_map(|id| self.move_abort(id, version).ok()).flatten().collect()

@@ -1,5 +1,5 @@
-//! A majority of the voters is gone for good, and with them, perhaps, all copies of some rows: the cluster goes on
-//! without them, because an operator decided so. This is the only operation that lets acknowledged writes go.
+//! Forced recovery after a majority of the voters, and perhaps all copies of some rows, are permanently lost. An
+//! operator decides to continue without them. This is the only operation that can lose acknowledged writes.
 
 use crate::apply::{Change, Changes};
 use crate::state::State;
@@ -8,18 +8,18 @@ use model::{Code, Error, InstanceName, ReplicasetName, Result, TierName};
 use sharding::MovePhase;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is lost for good when some instances are.
+/// The data that is lost when some instances are permanently removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Replicasets that go on with members that may lack the last acknowledged writes: no member in sync is left.
+    /// Replicasets with no in-sync member left: the survivors may lack the last acknowledged writes.
     pub behind: BTreeSet<ReplicasetName>,
-    /// Replicasets of which no member is left, with how many buckets they own: their rows are gone, and the buckets begin
-    /// empty elsewhere.
+    /// Replicasets with no member left, and their bucket counts. Their rows are lost, and the buckets are reassigned
+    /// empty.
     pub gone: BTreeMap<ReplicasetName, u32>,
 }
 
 impl State {
-    /// What would be lost without these instances.
+    /// Computes the data that would be lost without these instances.
     ///
     /// Errors: `NoSuchInstance`; `Argument` when no instance would be left.
     pub fn losses(&self, lost: &BTreeSet<InstanceName>) -> Result<Losses> {
@@ -29,22 +29,22 @@ impl State {
             }
         }
         let mut losses = Losses::default();
-        let manned = || self.topology.replicasets.values().filter(|of| !self.topology.is_vacant(&of.name));
-        for replicaset in manned() {
+        let populated = || self.topology.replicasets.values().filter(|of| !self.topology.is_vacant(&of.name));
+        for replicaset in populated() {
             let name = &replicaset.name;
             if self.survivors(name, lost).next().is_none() {
                 let buckets = self.placement.map(&replicaset.tier).map_or(0, |map| map.count_of(name));
                 losses.gone.insert(name.clone(), buckets);
                 if buckets > 0 && !self.has_tiers() && self.heir(&replicaset.tier, lost).is_none() {
                     let tier = &replicaset.tier;
-                    return Err(Error::new(Code::Argument, format!("nobody of tier \"{tier}\" would be left")));
+                    return Err(Error::new(Code::Argument, format!("no instance of tier \"{tier}\" would be left")));
                 }
             } else if !replicaset.in_sync.is_empty() && replicaset.in_sync.is_subset(lost) {
                 self.require_copy(name, lost)?;
                 losses.behind.insert(name.clone());
             }
         }
-        if losses.gone.len() == manned().count() {
+        if losses.gone.len() == populated().count() {
             return Err(Error::new(Code::Argument, "no instance would be left"));
         }
         Ok(losses)
@@ -52,7 +52,7 @@ impl State {
 
     pub(crate) fn recover(&mut self, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
         if lost.is_empty() {
-            return Err(Error::new(Code::Argument, "no instance is said to be lost"));
+            return Err(Error::new(Code::Argument, "the list of lost instances is empty"));
         }
         let losses = self.losses(lost)?;
         let mut changes = Vec::new();
@@ -75,25 +75,28 @@ impl State {
         }
         let touched: Vec<ReplicasetName> = self.topology.replicasets.keys().cloned().collect();
         changes.extend(touched.into_iter().filter_map(|name| self.go_on_without(&name, lost, version)));
-        // Copies may be lost, and buckets have other owners.
+        // Copied rows may be lost, and buckets have changed owners.
         self.give_relocation_up(version);
         self.forget_dropped_tiers();
         Ok(changes)
     }
 
-    /// A member that was set free may have discarded its rows already.
+    /// Checks that a survivor has the rows: a member that is being transferred may have discarded them already.
     fn require_copy(&self, replicaset: &ReplicasetName, lost: &BTreeSet<InstanceName>) -> Result<()> {
         let left = || self.topology.members(replicaset).filter(|member| !lost.contains(&member.name));
         match left().next().filter(|_| left().all(|member| member.transfer.is_some())) {
             Some(freed) => {
-                let message = format!("instance \"{}\" was set free, and is no copy of {replicaset}", freed.name);
-                Err(Error::new(Code::Argument, message).with_hint("name it among the lost ones too"))
+                let message = format!(
+                    "instance \"{}\" is being transferred and may have discarded the rows of {replicaset}",
+                    freed.name
+                );
+                Err(Error::new(Code::Argument, message).with_hint("add it to the list of lost instances"))
             }
             None => Ok(()),
         }
     }
 
-    /// The members that are left of a replicaset.
+    /// The surviving members of a replicaset.
     fn survivors<'a>(
         &'a self,
         replicaset: &'a ReplicasetName,
@@ -103,7 +106,7 @@ impl State {
         members.filter(|name| !lost.contains(*name))
     }
 
-    /// The replicaset that is given the buckets of those that are gone: the one that owns fewest.
+    /// Chooses the replicaset that takes over the buckets of lost ones: the survivor with the fewest buckets.
     fn heir(&self, tier: &TierName, lost: &BTreeSet<InstanceName>) -> Option<ReplicasetName> {
         let map = self.placement.map(tier)?;
         let is_left = |member: &Instance| !lost.contains(&member.name) && member.transfer.is_none();
@@ -114,10 +117,10 @@ impl State {
 
     fn give_buckets_away(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
         let tier = self.topology.replicaset(gone)?.tier.clone();
-        // In a tier that is lost as a whole, a replicaset without members keeps the buckets for the next newcomer.
+        // If the whole tier is lost, a replicaset without members keeps the buckets until an instance joins.
         let vacant = self.topology.replicasets_of(&tier).find(|other| self.topology.is_vacant(&other.name));
-        let heir = match (self.heir(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
-            (Some(heir), _) => heir,
+        let successor = match (self.heir(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
+            (Some(successor), _) => successor,
             (None, Some(cluster)) => self.topology.make_mut().found_replicaset(cluster, &tier, version)?,
             (None, None) => return Ok(vec![]),
         };
@@ -125,20 +128,22 @@ impl State {
         let Some(entry) = placement.maps.get_mut(&tier) else { return Ok(vec![]) };
         let owned: Vec<_> = entry.map.owned_by(gone).map(|range| range.buckets).collect();
         for buckets in &owned {
-            entry.map.make_mut().assign(*buckets, &heir)?;
+            entry.map.make_mut().assign(*buckets, &successor)?;
             placement.received.set(*buckets, None);
         }
         (entry.version, placement.version) = (version, version);
-        // The new owner must not delete these buckets for the sake of an aborted move.
+        // The new owner must not delete these buckets when it cleans up after an aborted move.
         let mut changes = placement.forget(|m| {
-            m.to == heir && m.phase == MovePhase::Aborted && owned.iter().any(|buckets| buckets.overlaps(m.buckets))
+            m.to == successor
+                && m.phase == MovePhase::Aborted
+                && owned.iter().any(|buckets| buckets.overlaps(m.buckets))
         });
         changes.push(Change::Buckets(tier));
         Ok(changes)
     }
 
-    /// A replicaset of which some members are left. Without its master it begins a new term; with none of them in sync,
-    /// all that are left have an equal right to be master, and the one with most rows will be.
+    /// Removes lost members from a replicaset that has survivors. If the master is lost, a new term begins. If no
+    /// survivor is in sync, all of them become candidates, and the most up-to-date one will be master.
     fn go_on_without(&mut self, name: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Option<Change> {
         let has_data = |name: &&InstanceName| {
             self.topology
@@ -212,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replicaset_goes_on_with_who_is_left_in_sync() {
+    fn a_replicaset_continues_with_its_surviving_in_sync_members() {
         let mut state = cluster();
         let losses = state.losses(&BTreeSet::from(["i1".into(), "i4".into()])).unwrap();
         assert_eq!(losses, Losses::default());
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nobody_in_sync_all_who_are_left_stand_for_it() {
+    fn survivors_become_the_in_sync_set_when_all_of_it_is_lost() {
         let mut state = cluster();
         let (replicaset, in_sync) = (ReplicasetName("default_1".into()), BTreeSet::from(["i1".into()]));
         apply(&mut state, Op::SetInSync { replicaset, term: 1, in_sync, promised: BTreeMap::new() });
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_of_a_replicaset_that_is_gone_begin_empty_elsewhere() {
+    fn buckets_of_a_lost_replicaset_are_reassigned() {
         let mut state = cluster();
         lose(&mut state, &["i1", "i2"]);
         let map = state.placement.map(&"default".into()).unwrap();
@@ -247,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_lists_of_lost_instances_are_refused() {
         let mut state = cluster();
         for names in [&[][..], &["i1", "i2", "i3", "i4"], &["nobody"]] {
             assert!(matches!(lose(&mut state, names), Outcome::Refused(_)), "{names:?}");

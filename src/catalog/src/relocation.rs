@@ -1,13 +1,13 @@
-//! Rows on their way to another tier: SET TIER, ADD RULE and DROP RULE.
+//! Relocation of rows to another tier: SET TIER, ADD RULE and DROP RULE. The phases are:
 //!
 //! ```text
-//! Copying     each source sends the rows that leave, and their changes; it says when it has caught up
-//! Sealing     all have: they stop serving the tables, send the rest, and say so; one that waits too long reopens
-//! Switched    all have said so: the tables have their new tiers, and the sources delete what has left
-//! Cancelled   the destinations delete what has come
+//! Copying     each source sends the affected rows and later changes to them, and reports when it has caught up
+//! Sealing     sources stop serving the tables, send the rest and report; one that waits too long returns to Copying
+//! Switched    all sources have reported: the tables have their new tiers, and the sources delete the old rows
+//! Cancelled   the destinations delete the rows that they received
 //! ```
 //!
-//! What a source says counts for its tenure only. Buckets of the tiers that take part stay where they are meanwhile.
+//! A source's report is valid only for its tenure. Buckets of the tiers involved do not move during a relocation.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const RULES_MAX: usize = 100;
 const VALUES_MAX: usize = 1_000;
-/// Cancelled relocations that are remembered, for statements that wait for them.
+/// The number of cancelled relocations that are remembered, for statements that wait for them.
 const CANCELLED_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,23 +33,23 @@ pub enum Phase {
     Cancelled,
 }
 
-/// The one relocation that is under way.
+/// The relocation in progress. There is at most one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Relocation {
-    /// The catalog version that it began with.
+    /// The catalog version at which it began.
     pub id: u64,
     pub statement: String,
     pub tables: Vec<String>,
     pub from: BTreeSet<TierName>,
     pub to: BTreeSet<TierName>,
     pub phase: Phase,
-    /// How often the tables were sealed in vain.
+    /// The number of times that sealing was abandoned.
     pub round: u32,
     /// The replicasets that have done their part of the phase.
     pub done: BTreeMap<ReplicasetName, Tenure>,
 }
 
-/// Where a relocation stands: its id, round and phase.
+/// The progress of a relocation: its id, round and phase.
 pub type Stage = (u64, u32, Phase);
 
 impl Relocation {
@@ -57,7 +57,7 @@ impl Relocation {
         (self.id, self.round, self.phase)
     }
 
-    /// Whether rows are still served where they were, and may leave.
+    /// Whether the relocation has neither switched nor been cancelled.
     pub fn is_undecided(&self) -> bool {
         matches!(self.phase, Phase::Copying | Phase::Sealing)
     }
@@ -67,8 +67,8 @@ impl Relocation {
     }
 }
 
-/// What is written on rows that travel: each side's replicaset with its master, and a number that grows within the sender's
-/// tenure.
+/// The header of a batch of relocated rows: the replicaset and tenure of both sides, and a sequence number that grows
+/// within the sender's tenure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     pub relocation: u64,
@@ -77,7 +77,7 @@ pub struct Envelope {
     pub number: u64,
 }
 
-/// Keeps a destination from storing rows that come late, over newer ones or after the end.
+/// Rejects late batches at a destination, so that they do not overwrite newer rows or arrive after the relocation.
 #[derive(Debug, Default)]
 pub struct Gate(BTreeMap<ReplicasetName, (Tenure, u64)>);
 
@@ -91,7 +91,7 @@ impl Gate {
             state.placement.relocation.as_ref().is_some_and(|one| one.id == *relocation && one.is_undecided());
         let is_overtaken = self.0.get(&from.0).is_some_and(|(tenure, last)| *tenure == from.1 && last >= number);
         if !is_wanted || !is_present(from) || !is_present(to) || is_overtaken {
-            return Err(conflict("the rows were sent before a change".into()));
+            return Err(conflict("the batch of relocated rows is stale".into()));
         }
         self.0.insert(from.0.clone(), (from.1.clone(), *number));
         Ok(())
@@ -106,7 +106,7 @@ impl State {
             (None, Distribution::Sharded { tier, .. }) => Ok(Tiering::new(self.topology.tier(tier)?.buckets())),
             (None, Distribution::Global) => Err(Error::new(
                 Code::InvalidStatement,
-                format!("table \"{}\" is global: it lies in all tiers", table.name),
+                format!("table \"{}\" is global: it is stored in all tiers", table.name),
             )),
         }
     }
@@ -128,7 +128,7 @@ impl State {
         awaited
     }
 
-    /// Whether a relocation keeps the buckets of a replicaset where they are.
+    /// Whether a relocation prevents the buckets of a replicaset from moving.
     pub fn is_relocating(&self, tier: &TierName, replicaset: &ReplicasetName) -> bool {
         let relocation = self.placement.relocation.as_ref().filter(|relocation| relocation.involves(tier));
         relocation.is_some_and(|relocation| relocation.is_undecided() || self.awaited(relocation).contains(replicaset))
@@ -161,7 +161,7 @@ impl State {
             }
             return Ok(vec![Change::Relocation]);
         }
-        // Tasks go with their keys.
+        // Tasks are relocated together with their keys.
         if let Some(tasks) = self.schema.tables.get(TASK_ROWS) {
             tierings.insert(TASK_ROWS.into(), (self.tiering(tasks)?, self.tiering(tasks)?));
         }
@@ -183,10 +183,10 @@ impl State {
             let error = Error::new(Code::InUse, format!("{} is still under way", other.statement));
             return Err(error.with_hint(match other.is_undecided() {
                 true => "wait until `picodata status` does not list it, or end it with ALTER TABLE ... CANCEL MOVE",
-                false => "its leftovers are being deleted; `picodata status` says what that waits for",
+                false => "its leftovers are being deleted; `picodata status` shows the progress",
             }));
         }
-        // The receipts of a migration lie in the buckets that it has changed.
+        // A migration keeps its receipts in the buckets that it has changed.
         if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.script().is_some()) {
             return Err(Error::new(Code::InUse, format!("the migrations of role \"{name}\" are running")));
         }
@@ -257,15 +257,16 @@ impl State {
         let relocation = self.placement.relocation.as_ref();
         for name in tables {
             if !self.schema.table(name)?.is_relocating() || relocation.is_none_or(|one| one.phase == Phase::Switched) {
-                let error = Error::new(Code::InvalidStatement, format!("no rows of table \"{name}\" are on their way"));
-                return Err(error.with_hint("rows that have arrived go back with SET TIER, ADD RULE or DROP RULE"));
+                let error =
+                    Error::new(Code::InvalidStatement, format!("no rows of table \"{name}\" are being relocated"));
+                return Err(error.with_hint("move relocated rows back with SET TIER, ADD RULE or DROP RULE"));
             }
         }
         self.give_relocation_up(version);
         Ok(vec![Change::Relocation])
     }
 
-    /// Cancels a relocation that is undecided, and ends one that nobody is left to finish.
+    /// Cancels an undecided relocation, and ends one that has no replicaset left to wait for.
     pub(crate) fn give_relocation_up(&mut self, version: u64) {
         let placement = self.placement.make_mut();
         if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_undecided()) {
@@ -278,7 +279,7 @@ impl State {
 
     fn relocation_at(&mut self, stage: Stage) -> Result<&mut Relocation> {
         let relocation = self.placement.make_mut().relocation.as_mut().filter(|relocation| relocation.stage() == stage);
-        relocation.ok_or_else(|| conflict(format!("relocation {} has gone on", stage.0)))
+        relocation.ok_or_else(|| conflict(format!("relocation {} is no longer in this phase", stage.0)))
     }
 
     pub(crate) fn relocation_done(
@@ -303,7 +304,7 @@ impl State {
         Ok(vec![Change::Relocation])
     }
 
-    /// Begins the next phase if nobody is awaited.
+    /// Begins the next phase if all replicasets have finished the current one.
     fn advance_relocation(&mut self, version: u64) {
         let Some(relocation) = self.placement.relocation.clone().filter(|one| self.awaited(one).is_empty()) else {
             return;
@@ -324,7 +325,7 @@ impl State {
             next.map(|phase| Relocation { phase, done: BTreeMap::new(), ..relocation });
     }
 
-    /// What the author of a change of these tables should know, which has led from this state to another.
+    /// Returns warnings for the user about a change of these tables, which turned this state into `after`.
     pub fn relocation_warnings(&self, after: &State, tables: &[String], change: &TieringChange) -> Vec<String> {
         let mut warnings = Vec::new();
         for table in tables.iter().filter_map(|name| self.schema.tables.get(name)) {
@@ -345,7 +346,7 @@ impl State {
                 self.schema.public_tables().filter(is_parted).map(|other| other.name.as_str()).collect();
             if !parted.is_empty() {
                 warnings.push(format!(
-                    "{} is parted from {}: rows with equal keys share no replicaset and no transaction unless all move alike",
+                    "{} is separated from {}: rows with equal keys share no replicaset and no transaction unless all move alike",
                     table.name,
                     parted.join(", ")
                 ));
@@ -374,7 +375,7 @@ fn switch(table: &mut Table, version: u64) {
     }
 }
 
-/// The place in the sharding key of the column of a new rule.
+/// The position of a new rule's column within the sharding key.
 fn rule_part(table: &Table, tiering: &Tiering, column: usize) -> Result<usize> {
     let (key, name) = (table.sharding_key().unwrap_or_default(), |at: &usize| table.columns[*at].name.as_str());
     let Some(part) = key.iter().position(|at| *at == column) else {

@@ -1,4 +1,4 @@
-//! Procedures and functions.
+//! Validates and commits changes of stored procedures and functions.
 
 use crate::access::Object;
 use crate::schema::Schema;
@@ -8,7 +8,7 @@ use model::routine::Parameter;
 use model::{Code, Error, Result, Routine, RoutineId, SchemaChange};
 
 pub const ROUTINES_MAX: usize = 10_000;
-/// Bytes that all bodies may have together.
+/// Maximum total size of all routine bodies.
 pub const BODIES_BYTES_MAX: usize = 16 << 20;
 
 impl Schema {
@@ -22,7 +22,7 @@ impl Schema {
         self.routines.values().find(|routine| routine.id == id)
     }
 
-    /// Checks a change of routines and completes it.
+    /// Validates a change of a routine and fills in its id and version.
     ///
     /// Errors: `AlreadyExists`, `NoSuchFunction`, `InvalidStatement`, `LimitExceeded`.
     pub(crate) fn complete_routine(&self, change: &SchemaChange, version: u64) -> Result<SchemaChange> {
@@ -56,9 +56,9 @@ impl Schema {
         }
     }
 
-    /// Checks that a change takes no function from under a view. From format 7 on.
+    /// Checks that a change does not break a view that calls the function. Applies from format 7 on.
     ///
-    /// Errors: `InUse`; `NoSuchFunction` for a new view whose function is gone.
+    /// Errors: `InUse`; `NoSuchFunction` for a new view whose function was dropped.
     pub(crate) fn check_functions_of_views(&self, change: &SchemaChange) -> Result<()> {
         let (name, what) = match change {
             SchemaChange::CreateView { view, .. } => {
@@ -79,7 +79,7 @@ impl Schema {
         Err(Error::new(Code::InUse, message).with_hint("drop the view first"))
     }
 
-    /// The number of a new routine.
+    /// Returns the id for a new routine, after checking the limit on their number.
     fn room_for_routine(&self) -> Result<RoutineId> {
         if self.routines.len() >= ROUTINES_MAX {
             let message = format!("a cluster has {ROUTINES_MAX} procedures and functions at most");
@@ -88,7 +88,7 @@ impl Schema {
         self.routine_id_last.checked_add(1).ok_or_else(|| Error::internal("the numbers of routines are used up"))
     }
 
-    /// Carries out what `complete_routine` has checked; returns what is gone.
+    /// Applies a change that `validate_routine_change` accepted; returns the dropped object, if any.
     pub(crate) fn commit_routine(&mut self, change: &SchemaChange, version: u64) -> Option<Object> {
         match change {
             SchemaChange::CreateRoutine { routine, .. } => {

@@ -1,8 +1,8 @@
-//! The tables of the cluster and the one schema change that is under way.
+//! The tables, views and routines of the cluster, and the pending schema change.
 //!
-//! A change is prepared, then committed or aborted. What is made (a table, an index) is built by every master while the
-//! change is pending, and taken down again after an abort. What is destroyed (a table, an index, rows) is destroyed
-//! after the commit only, so that an abort loses nothing.
+//! A change is prepared, then committed or aborted. Every master builds new tables and indexes while the change is
+//! pending, and drops them after an abort. Tables, indexes and rows are destroyed only after the commit, so that an
+//! abort loses nothing.
 
 use crate::access::Object;
 use crate::apply::{Change, Changes, conflict};
@@ -22,26 +22,26 @@ use std::sync::Arc;
 /// Counts schema changes; never reused.
 pub type SchemaId = u64;
 
-/// The first id of a table: below it are Tarantool's own spaces and ours.
+/// The first table id. Lower ids belong to Tarantool's system spaces and ours.
 pub const TABLE_ID_FIRST: TableId = 1024;
 pub const TABLES_MAX: usize = 10_000;
 /// Tarantool's limit of 128 indexes, without the primary one.
 pub const INDEX_ID_MAX: u32 = 127;
-/// Outcomes of past changes that are remembered.
+/// The number of past changes whose outcomes are remembered.
 const FINISHED_MAX: usize = 32;
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 
-/// The schema change under way, complete with ids.
+/// The pending schema change, with its ids filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PendingChange {
     pub id: SchemaId,
     pub change: SchemaChange,
-    /// The id of the table that is made, changed or dropped; 0 for what is no table.
+    /// The id of the table that is created, changed or dropped; 0 for other objects.
     pub table: TableId,
     /// The log index of the change's `SchemaPrepare`.
     pub index: u64,
     pub timeout_ms: u64,
-    /// Only a batch has it.
+    /// Present only for a batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging: Option<Shared<Staging>>,
 }
@@ -56,16 +56,16 @@ pub struct Schema {
     pub views: BTreeMap<String, Shared<View>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub routines: BTreeMap<String, Shared<Routine>>,
-    /// Comments on tables, at 0, and on their columns, each at its position from 1.
+    /// Comments by table: key 0 for the table itself, and the 1-based position for a column.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub comments: BTreeMap<TableId, BTreeMap<usize, String>>,
     pub pending: Option<PendingChange>,
-    /// The last changes that are over: why they were aborted, or None when they were committed.
+    /// The last finished changes: the reason of the abort, or None if committed.
     pub finished: BTreeMap<SchemaId, Option<String>>,
     /// The last changes by the log index of their `SchemaPrepare`.
     #[serde(default)]
     pub prepared: BTreeMap<u64, SchemaId>,
-    /// The change that last truncated each table. A master truncates when it finds that it has done an earlier one.
+    /// The change that last truncated each table. A master truncates the table if its own record is older.
     pub truncated: BTreeMap<TableId, SchemaId>,
     id_last: SchemaId,
     pub(crate) table_id_last: TableId,
@@ -100,7 +100,7 @@ impl Default for Schema {
 }
 
 impl Schema {
-    /// The table of this name in whatever state.
+    /// The table of this name, in any state.
     ///
     /// Errors: `NoSuchTable`, with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Shared<Table>> {
@@ -108,12 +108,12 @@ impl Schema {
         self.tables.get(name).ok_or_else(|| missing(Code::NoSuchTable, "table", name, names))
     }
 
-    /// An operable table, to keep.
+    /// Returns an owned reference to the table if it is operable.
     pub fn operable(&self, name: &str) -> Option<Arc<Table>> {
         self.tables.get(name).filter(|table| table.state == TableState::Operable).map(Shared::arc)
     }
 
-    /// The tables of users.
+    /// The user tables.
     pub fn public_tables(&self) -> impl Iterator<Item = &Table> {
         self.tables.values().map(|table| &**table).filter(|table| !table.is_internal())
     }
@@ -127,12 +127,12 @@ impl Schema {
         (TABLE_ID_FIRST..=self.table_id_last).contains(&id)
     }
 
-    /// The last change that is over; 0 before the first.
+    /// The id of the last finished change; 0 before the first.
     pub fn finished_last(&self) -> SchemaId {
         self.finished.keys().last().copied().unwrap_or(0)
     }
 
-    /// An operable table for a change of it.
+    /// Returns the table if it can be changed now: it is a user table, operable and not being relocated.
     pub(crate) fn changeable(&self, name: &str) -> Result<&Shared<Table>> {
         let table = self.table(name)?;
         table.check_public()?;
@@ -148,7 +148,7 @@ impl Schema {
         Ok(table)
     }
 
-    /// The next index id of a table: round and round, over those in use, so that one is not soon reused.
+    /// The next index id of a table. Ids wrap around and skip those in use, so that an id is not reused soon.
     pub(crate) fn next_index_id(&self, table: &Table) -> Result<u32> {
         let last = self.index_id_last.get(&table.id).copied().unwrap_or(0);
         let candidates = (0..INDEX_ID_MAX).map(|step| (last + step) % INDEX_ID_MAX + 1);
@@ -240,7 +240,7 @@ impl State {
         Ok(changes)
     }
 
-    /// What holds of a change while it is pending.
+    /// Applies the effects that a change has while it is pending.
     pub(crate) fn announce(&mut self, change: &SchemaChange, table: TableId, version: u64) {
         let schema = self.schema.make_mut();
         match change {
@@ -251,7 +251,7 @@ impl State {
                 schema.tables.insert(table.name.clone(), Shared::new(table.clone()));
                 let sequences = self.sequences.make_mut();
                 table.columns.iter().filter_map(own_sequence).for_each(|sequence| {
-                    // Takes the ids that `complete` has read.
+                    // Consumes the ids that `validate_change` assigned.
                     sequences.next_id();
                     sequences.start(sequence);
                 });
@@ -406,7 +406,7 @@ impl State {
         Ok(table)
     }
 
-    /// Completes a default with the sequence that it names.
+    /// Resolves the sequence that a column default names.
     ///
     /// Errors: `NoSuchTable`.
     pub(crate) fn complete_default(&self, generated: &Generated) -> Result<Generated> {
@@ -423,7 +423,8 @@ impl State {
             None => vec![self.take_effect(pending, version)],
             Some(staging) => match self.commit_batch(&pending, staging, version) {
                 Ok(parts) => parts,
-                // Who asked for it has lost a right meanwhile.
+                // The requesting user has lost a privilege meanwhile. The error text is stored in the state, so it must
+                // be the same in all builds.
                 Err(error) => return self.schema_abort(id, &error.to_string(), version),
             },
         };
@@ -432,11 +433,11 @@ impl State {
         Ok(parts.into_iter().flat_map(changes).collect())
     }
 
-    /// Makes one announced change hold, and gives it back.
+    /// Applies the committed effects of an announced change, and returns the change.
     pub(crate) fn take_effect(&mut self, pending: PendingChange, version: u64) -> PendingChange {
         let schema = self.schema.make_mut();
         schema.version = version;
-        let (mut stopped, mut gone) = (Vec::new(), Vec::new());
+        let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
         match &pending.change {
             SchemaChange::CreateTable { table } => {
                 schema.edit(&table.name, version, |t| t.state = TableState::Operable);
@@ -444,10 +445,10 @@ impl State {
             SchemaChange::DropTable { table, .. } => {
                 for view in schema.dependents(table) {
                     schema.views.remove(&view);
-                    gone.push(Object::View(view));
+                    dropped.push(Object::View(view));
                 }
                 stopped = schema.forget_table(table);
-                gone.push(Object::Table(pending.table));
+                dropped.push(Object::Table(pending.table));
             }
             SchemaChange::CreateIndex { table, index } => {
                 schema.edit(table, version, |t| t.indexes.push(index.clone()))
@@ -474,7 +475,7 @@ impl State {
             SchemaChange::DropView { view, .. } => {
                 for dependent in schema.dependents(view).into_iter().chain([view.clone()]) {
                     schema.views.remove(&dependent);
-                    gone.push(Object::View(dependent));
+                    dropped.push(Object::View(dependent));
                 }
             }
             SchemaChange::CreateSequence { name, sequence } => {
@@ -486,14 +487,14 @@ impl State {
             SchemaChange::DropSequence { name } => stopped.extend(self.sequences.named.get(name)),
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }
-            | SchemaChange::DropRoutine { .. } => gone.extend(schema.commit_routine(&pending.change, version)),
+            | SchemaChange::DropRoutine { .. } => dropped.extend(schema.commit_routine(&pending.change, version)),
             SchemaChange::Batch { .. } => {}
         }
         if !stopped.is_empty() {
             let sequences = self.sequences.make_mut();
             stopped.iter().for_each(|id| sequences.stop(*id));
         }
-        self.disown(gone.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
+        self.disown(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
         pending
     }
 
@@ -526,7 +527,7 @@ impl State {
         pending.ok_or_else(|| conflict(format!("schema change {id} is not under way")))
     }
 
-    /// Only checks the write: the rows are the module's.
+    /// Only validates the write: the module stores the rows.
     pub(crate) fn global_write(&self, table: TableId, table_version: u64) -> Changes {
         let Some(table) = self.schema.table_by_id(table).filter(|table| table.state == TableState::Operable) else {
             return Err(Error::new(Code::SchemaChanged, "the table was dropped while the statement ran"));

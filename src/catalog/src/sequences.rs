@@ -1,4 +1,4 @@
-//! How far each sequence has come. Instances lease ranges of numbers: an entry of the log moves the position on, so no
+//! The positions of sequences. Instances lease ranges of numbers through log entries that advance the position, so no
 //! number is given out twice, whichever instance restarts or fails.
 
 use crate::apply::{Change, Changes, conflict};
@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 
 pub const SEQUENCES_MAX: usize = 10_000;
 
-/// All sequences: those of columns and those with names of their own.
+/// All sequences: those of identity columns and named ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sequences {
     pub running: BTreeMap<SequenceId, Running>,
-    /// Sequences that CREATE SEQUENCE made.
+    /// Sequences created by CREATE SEQUENCE.
     pub named: BTreeMap<String, SequenceId>,
     id_last: SequenceId,
 }
@@ -26,13 +26,13 @@ pub struct Running {
 }
 
 impl Sequences {
-    /// A new sequence's id.
+    /// Allocates the id of a new sequence.
     pub(crate) fn next_id(&mut self) -> SequenceId {
         self.id_last += 1;
         self.id_last
     }
 
-    /// The id that `next_id` will return.
+    /// The id that `allocate_id` will return.
     pub(crate) fn id_next(&self) -> SequenceId {
         self.id_last + 1
     }
@@ -42,11 +42,11 @@ impl Sequences {
         self.running.insert(sequence.id, running);
     }
 
-    /// Gives a running sequence wider bounds.
+    /// Widens the limits of an existing sequence.
     pub(crate) fn widen(&mut self, sequence: &Sequence) {
         let Some(running) = self.running.get_mut(&sequence.id) else { return };
         if running.next.is_none() {
-            // It has come to its old end: what follows the last number?
+            // The sequence was exhausted: continue after its last number.
             let (count, _) = running.sequence.range(running.sequence.start, u32::MAX);
             let next = i128::from(sequence.start) + i128::from(count) * i128::from(sequence.increment);
             let next = i64::try_from(next).ok();
@@ -60,16 +60,16 @@ impl Sequences {
         self.named.retain(|_, named| *named != id);
     }
 
-    /// A sequence with a name of its own.
+    /// Looks up a sequence created by CREATE SEQUENCE.
     pub fn by_name(&self, name: &str) -> Option<&Sequence> {
         self.named.get(name).and_then(|id| self.running.get(id)).map(|running| &running.sequence)
     }
 
-    /// All sequences without how far each has come: leases do not make a new version of the catalog.
+    /// A copy without positions, for the digest: leases do not change the catalog version.
     pub(crate) fn without_positions(&self) -> Self {
-        let mut timeless = self.clone();
-        timeless.running.values_mut().for_each(|running| running.next = None);
-        timeless
+        let mut copy = self.clone();
+        copy.running.values_mut().for_each(|running| running.next = None);
+        copy
     }
 
     pub(crate) fn check_room(&self) -> Result<()> {
@@ -81,7 +81,7 @@ impl Sequences {
 }
 
 impl State {
-    /// Leases `count` numbers from `from` on to the proposer, when `from` is still the next one.
+    /// Leases `count` numbers starting at `from` to the proposer, if `from` is still the next one.
     pub(crate) fn sequence_lease(&mut self, id: SequenceId, from: i64, count: u32) -> Changes {
         let gone = || Error::new(Code::SchemaChanged, "the sequence was dropped while a statement used it");
         let running = self.sequences.running.get(&id).ok_or_else(gone)?;

@@ -1,6 +1,6 @@
-//! Settings of the cluster: known names with types, defaults and bounds.
+//! Cluster settings: their names, types, defaults and limits.
 //!
-//! Only what differs from the default is stored, so that a new default reaches old clusters.
+//! Only explicitly set values are stored, so that a new default also reaches existing clusters.
 
 use crate::op::{ACCESS, PROGRAMS, TIERS};
 use model::error::nearest;
@@ -8,7 +8,7 @@ use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What values a setting takes.
+/// The type, default and limits of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Integer { default: i64, min: i64, max: i64 },
@@ -49,7 +49,7 @@ macro_rules! settings {
                 }
             }
 
-            /// What the setting means, for `SHOW` and the documentation.
+            /// The description of the setting, for `SHOW` and the documentation.
             pub fn meaning(self) -> &'static str {
                 match self { $(Setting::$name => concat!($($doc,)*),)* }
             }
@@ -58,55 +58,55 @@ macro_rules! settings {
 }
 
 settings! {
-    /// Memory that one query may take on one instance, in MiB.
+    /// Maximum memory of one query on one instance, in MiB.
     SqlMemoryMaxMb = "sql_memory_max_mb", Integer { default: 512, min: 8, max: 1 << 20 };
-    /// Memory of one instance for columns of tables that are read again and again, in MiB; 0 keeps none.
+    /// Memory per instance for caching columns of frequently read tables, in MiB; 0 disables the cache.
     SqlColumnarMaxMb = "sql_columnar_max_mb", Integer { default: 512, min: 0, max: 1 << 20 };
-    /// Queries that run at the same time on one instance; more wait.
+    /// Maximum number of concurrent queries on one instance; further ones wait.
     SqlConcurrentMax = "sql_concurrent_max", Integer { default: 64, min: 1, max: 4_096 };
-    /// Rows that one query may answer.
+    /// Maximum number of rows that one query may return.
     SqlRowsMax = "sql_rows_max", Integer { default: 1_000_000, min: 1, max: 1_000_000_000 };
-    /// Seconds that one statement may take.
+    /// Timeout of one statement, in seconds.
     SqlTimeoutS = "sql_timeout_s", Integer { default: 60, min: 1, max: 86_400 };
-    /// Characters that a new password has to have.
+    /// Minimum length of a new password, in characters.
     PasswordLengthMin = "password_length_min", Integer { default: 8, min: 1, max: 1_000 };
-    /// Milliseconds that Lua of a procedure or a role may run without letting others run.
+    /// Milliseconds that Lua code of a procedure or a role may run without yielding.
     LuaBusyMaxMs = "lua_busy_max_ms", Integer { default: 200, min: 10, max: 60_000 };
     /// Memory of all Lua on one instance, in MiB, above which roles get no work and are restarted.
     LuaMemoryMaxMb = "lua_memory_max_mb", Integer { default: 768, min: 32, max: 1 << 20 };
-    /// Seconds that running work may go on in a role version that was replaced, or on an instance that stops.
+    /// Seconds that running work may continue in a replaced role version, or on an instance that is stopping.
     RoleDrainS = "role_drain_s", Integer { default: 30, min: 1, max: 3_600 };
-    /// Tasks whose `compute` runs at the same time on one instance.
+    /// Maximum number of tasks whose `compute` runs concurrently on one instance.
     TaskComputeMax = "task_compute_max", Integer { default: 64, min: 1, max: 500 };
-    /// Tasks that each replicaset shows for an hour after their end, beside those that it has to keep.
+    /// Maximum number of finished tasks that each replicaset shows for an hour, besides those that it must keep.
     TaskHistoryMax = "task_history_max", Integer { default: 100_000, min: 1_000, max: 100_000_000 };
     /// The share of `memtx_memory` that tasks may take, in percent.
     TaskMemoryPercent = "task_memory_percent", Integer { default: 25, min: 1, max: 60 };
-    /// Seconds after which a schema change that did not reach every replicaset is undone, unless it says otherwise.
+    /// Default number of seconds after which a schema change that has not reached every replicaset is aborted.
     SchemaTimeoutS = "schema_timeout_s", Integer { default: 10, min: 1, max: 3_600 };
-    /// Members of a replicaset, the master among them, that have to be in sync for it to take writes, unless its tier says.
+    /// Members, including the master, that must be in sync for a replicaset to take writes. A tier can override it.
     MinInSync = "min_in_sync", Integer { default: 1, min: 1, max: 31 };
     /// Milliseconds that a write waits for the members in sync before its outcome is unknown.
     AckTimeoutMs = "ack_timeout_ms", Integer { default: 10_000, min: 10, max: 600_000 };
-    /// Milliseconds without an answer after which an instance counts as offline.
+    /// Milliseconds without a response after which an instance counts as offline.
     OfflineAfterMs = "offline_after_ms", Integer { default: 800, min: 100, max: 600_000 };
-    /// Milliseconds that a master goes on serving without hearing from the Raft leader.
+    /// Milliseconds that a master continues to serve without contact with the Raft leader.
     LeaseMs = "lease_ms", Integer { default: 700, min: 100, max: 10_000 };
-    /// Raft voters at most: 1, 3 or 5 (an even number counts as the odd one below).
+    /// Maximum number of Raft voters: 1, 3 or 5 (an even number counts as the odd one below).
     VotersMax = "voters_max", Integer { default: 5, min: 1, max: 5 };
-    /// Whether rows move; false pauses the moves under way too.
+    /// Whether rows are rebalanced; false also pauses the moves in progress.
     Balance = "balance", Boolean { default: true };
-    /// MiB a second that all moves copy together; 0 sets no bound.
+    /// Limit on the total copy rate of all moves, in MiB per second; 0 means no limit.
     MoveMibPerS = "move_mib_per_s", Integer { default: 0, min: 0, max: 1 << 20 };
-    /// Seconds offline after which a spare takes a member's place; 0: never.
+    /// Seconds offline after which a spare replaces a member; 0 means never.
     ReplaceAfterS = "replace_after_s", Integer { default: 600, min: 0, max: 31_536_000 };
-    /// Buckets in one move.
+    /// Maximum number of buckets in one move.
     MoveBucketsMax = "move_buckets_max", Integer { default: 100, min: 1, max: 100_000 };
-    /// Moves out of one replicaset at a time.
+    /// Maximum number of concurrent moves out of one replicaset.
     MovesOutMax = "moves_out_max", Integer { default: 1, min: 1, max: 16 };
-    /// Moves into one replicaset at a time.
+    /// Maximum number of concurrent moves into one replicaset.
     MovesInMax = "moves_in_max", Integer { default: 2, min: 1, max: 16 };
-    /// Seconds after which a move of several buckets begins again with half of them.
+    /// Seconds after which a move of several buckets is restarted with half of them.
     MoveTimeoutS = "move_timeout_s", Integer { default: 600, min: 1, max: 86_400 };
 }
 
@@ -133,7 +133,7 @@ impl Setting {
 
     /// Checks a value for this setting.
     ///
-    /// Errors: `Config` with what would be right.
+    /// Errors: `Config`, with the allowed values.
     pub fn check(self, value: &Value) -> Result<()> {
         let name = self.name();
         let wrong = |wanted: String| Err(Error::new(Code::Config, format!("setting \"{name}\" takes {wanted}")));
@@ -161,12 +161,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The value in force.
+    /// The current value.
     pub fn get(&self, setting: Setting) -> Value {
         self.stored.get(setting.name()).map_or_else(|| setting.default(), |stored| stored.value.clone())
     }
 
-    /// The value in force of a setting that is a number; 0 for others.
+    /// The current value of an integer setting; 0 for other types.
     pub fn integer(&self, setting: Setting) -> i64 {
         match self.get(setting) {
             Value::Integer(i) => i,
@@ -174,17 +174,17 @@ impl Settings {
         }
     }
 
-    /// The value in force of a setting that is a number, as a count.
+    /// The current value of an integer setting, as `usize`.
     pub fn count(&self, setting: Setting) -> usize {
         usize::try_from(self.integer(setting)).unwrap_or(0)
     }
 
-    /// The value in force of a setting that is true or false; false for others.
+    /// The current value of a boolean setting; false for other types.
     pub fn boolean(&self, setting: Setting) -> bool {
         self.get(setting) == Value::Boolean(true)
     }
 
-    /// Sets or, with null, resets one; returns whether anything changed.
+    /// Sets a value, or resets it if null. Returns whether anything changed.
     pub(crate) fn put(&mut self, setting: Setting, value: &Value, version: u64) -> bool {
         let name = setting.name();
         if value.is_null() {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_names_and_values_are_refused_with_what_would_be_right() {
+    fn errors_for_invalid_names_and_values_suggest_valid_ones() {
         let error = Setting::from_name("sql_row_max").unwrap_err();
         assert_eq!(error.hint.as_deref(), Some("did you mean \"sql_rows_max\"?"));
         let error = Setting::MinInSync.check(&Value::Integer(0)).unwrap_err();

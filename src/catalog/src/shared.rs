@@ -1,4 +1,4 @@
-//! A part of the state behind an `Arc`, so that readers on other threads keep a version for the price of a counter.
+//! A copy-on-write part of the state, so that readers on other threads can cheaply keep an old version.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Deref;
@@ -13,14 +13,14 @@ impl<T> Shared<T> {
         Self(Arc::new(value))
     }
 
-    /// The part itself, to keep longer than the state lasts.
+    /// Returns a reference to the value that can outlive the state.
     pub fn arc(&self) -> Arc<T> {
         Arc::clone(&self.0)
     }
 }
 
 impl<T: Clone> Shared<T> {
-    /// The part for writing; copied first when a reader holds it.
+    /// Returns the value for writing, copying it first if a reader holds it.
     pub(crate) fn make_mut(&mut self) -> &mut T {
         Arc::make_mut(&mut self.0)
     }

@@ -1,4 +1,5 @@
-//! Instances that change their replicaset, take another's place, or leave together.
+//! Replica placement: the choice of a replicaset for a joining instance, transfers between replicasets, replacement of
+//! dead instances, and expulsion of several instances at once.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
@@ -7,49 +8,70 @@ use model::{Code, Error, InstanceName, ReplicasetName, Result};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+/// Orders the replicasets that a joining instance could fill: the smallest wins. Fields compare in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct VacancyRank {
+    /// The replicaset has no rows, or all its members are offline.
+    can_wait: bool,
+    /// Copies of its rows; 0 if it has no rows.
+    copies: usize,
+    /// Prefers the replicaset that is closest to complete.
+    members: Reverse<usize>,
+    /// The cost of the failure domains that the instance would share with the members.
+    domain_overlap: i64,
+    name: ReplicasetName,
+}
+
 impl State {
-    /// The replicaset that an instance without rows fills: one that lacks members, with rows before one without.
+    /// Chooses an incomplete replicaset for an instance without data, preferring replicasets that have rows.
     pub(crate) fn vacancy(&self, newcomer: &Newcomer, tier: &Tier) -> Option<ReplicasetName> {
         let rank = |replicaset: &Replicaset| {
             let name = &replicaset.name;
-            let crew: Vec<&Instance> = self.topology.crew(name).filter(|member| member.name != newcomer.name).collect();
-            let clash: i64 =
-                crew.iter().map(|other| tier.policy.clash(&other.failure_domain, &newcomer.failure_domain)).sum();
+            let members: Vec<&Instance> =
+                self.topology.crew(name).filter(|member| member.name != newcomer.name).collect();
+            let overlap: i64 =
+                members.iter().map(|other| tier.policy.clash(&other.failure_domain, &newcomer.failure_domain)).sum();
+            let ranked = |can_wait, copies, members, domain_overlap| VacancyRank {
+                can_wait,
+                copies,
+                members: Reverse(members),
+                domain_overlap,
+                name: name.clone(),
+            };
             if self.topology.is_vacant(name) {
-                return Some((false, 0, Reverse(0), 0, name.clone()));
+                return Some(ranked(false, 0, 0, 0));
             }
-            if crew.len() >= tier.replication_factor as usize || self.topology.is_draining(name) {
+            if members.len() >= tier.replication_factor as usize || self.topology.is_draining(name) {
                 return None;
             }
             if !self.has_tiers() {
-                // As older builds choose, which apply this entry too.
-                return (clash == 0).then(|| (false, 0, Reverse(crew.len()), 0, name.clone()));
+                // Older builds apply this entry too, so choose as they do.
+                return (overlap == 0).then(|| ranked(false, 0, members.len(), 0));
             }
             let has_rows = self.placement.holds_rows(name);
-            // The rows that have fewest copies; else the replicaset that is nearest to being complete.
-            let copies = if has_rows { crew.len() } else { 0 };
-            // A newcomer would wait for ever for the master of spares that are gone.
-            let is_gone = self.topology.members(name).all(|member| member.state == InstanceState::Offline);
-            (has_rows || !is_gone).then(|| (is_gone || !has_rows, copies, Reverse(crew.len()), clash, name.clone()))
+            let copies = if has_rows { members.len() } else { 0 };
+            // Skip an offline replicaset without rows: the joining instance would wait forever for its master.
+            let is_offline = self.topology.members(name).all(|member| member.state == InstanceState::Offline);
+            (has_rows || !is_offline).then(|| ranked(is_offline || !has_rows, copies, members.len(), overlap))
         };
-        self.topology.replicasets_of(&tier.name).filter_map(rank).min().map(|(.., name)| name)
+        self.topology.replicasets_of(&tier.name).filter_map(rank).min().map(|best| best.name)
     }
 
-    /// The instance whose place a newcomer takes; None when that has left already.
+    /// Checks that instance `name` can be replaced, and returns it. None if it is already expelled.
     pub(crate) fn predecessor(&self, name: &InstanceName, tier: &Tier) -> Result<Option<Instance>> {
         let old = self.topology.instance(name)?;
         let refuse = |why: &str, hint: String| {
-            Err(Error::new(Code::Config, format!("instance \"{name}\" can not be replaced: {why}")).with_hint(hint))
+            Err(Error::new(Code::Config, format!("instance \"{name}\" cannot be replaced: {why}")).with_hint(hint))
         };
         if old.state == InstanceState::Expelled {
             return Ok(None);
         }
         if old.tier != tier.name {
-            return refuse("it is of another tier", format!("write `tier: {}`", old.tier));
+            return refuse("it belongs to another tier", format!("write `tier: {}`", old.tier));
         }
         if old.is_online() {
             return refuse(
-                "it answers",
+                "it is online",
                 format!("stop it first, or start without `replaces` and run `picodata expel {name}`"),
             );
         }
@@ -57,14 +79,14 @@ impl State {
             && self.placement.owns_any(&old.replicaset)
         {
             return refuse(
-                "it has rows that nobody else has",
+                "it has the only copy of some rows",
                 format!("start it again, or give them up with `picodata recover {name}`"),
             );
         }
         Ok(Some(old.clone()))
     }
 
-    /// Sets an instance free: nothing counts on its rows any more, and it rejoins without them.
+    /// Releases an instance from its replicaset: its rows are no longer relied on, and it rejoins without them.
     pub(crate) fn transfer(&mut self, name: &InstanceName, to: Option<&ReplicasetName>, version: u64) -> Changes {
         let instance = self.topology.instance(name)?;
         let (home, factor) =
@@ -72,7 +94,7 @@ impl State {
         if let Some(to) = to
             && (self.topology.replicaset(to)?.tier != home.tier || *to == home.name)
         {
-            return Err(Error::new(Code::Argument, format!("instance \"{name}\" can not go to \"{to}\"")));
+            return Err(Error::new(Code::Argument, format!("instance \"{name}\" cannot be transferred to \"{to}\"")));
         }
         let (has_rows, is_master) = (self.placement.holds_rows(&home.name), home.master.as_ref() == Some(name));
         let is_needed = match has_rows {
@@ -80,7 +102,7 @@ impl State {
             false => is_master && self.topology.members(&home.name).any(|other| other.stays() && other.name != *name),
         };
         if is_needed || home.master.is_none() || !instance.stays() {
-            return Err(conflict(format!("replicaset \"{}\" can not spare instance \"{name}\"", home.name)));
+            return Err(conflict(format!("replicaset \"{}\" still needs instance \"{name}\"", home.name)));
         }
         let home = home.name.clone();
         let topology = self.topology.make_mut();
@@ -96,7 +118,7 @@ impl State {
         Ok(vec![Change::Instance(name.clone()), Change::Replicaset(home)])
     }
 
-    /// Takes an instance that is no member any more out of a replicaset's record, which goes with the last one.
+    /// Removes a former member from a replicaset's record, and deletes the record if no member is left.
     pub(crate) fn vacate(&mut self, replicaset: &ReplicasetName, name: &InstanceName, version: u64) -> Vec<Change> {
         let topology = self.topology.make_mut();
         if topology.is_vacant(replicaset) {
@@ -111,7 +133,7 @@ impl State {
         vec![]
     }
 
-    /// Has instances leave, all or none.
+    /// Marks all of the instances for expulsion, or none of them.
     pub(crate) fn expel_all(&mut self, names: &BTreeSet<InstanceName>, version: u64) -> Changes {
         let (mut after, mut changes) = (self.clone(), Vec::new());
         for name in names {
@@ -149,7 +171,7 @@ impl State {
         Ok(())
     }
 
-    /// Instances that were asked to leave stay.
+    /// Cancels the expulsion of these instances.
     pub(crate) fn retain_all(&mut self, names: &BTreeSet<InstanceName>, version: u64) -> Changes {
         for name in names {
             let instance = self.topology.instance(name)?;

@@ -1,4 +1,4 @@
-//! The state itself, its snapshot and its digest.
+//! The catalog state, its snapshot encoding, its digest and its invariants.
 
 use crate::access::Access;
 use crate::op::{decode, encode};
@@ -17,11 +17,11 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     pub name: String,
-    /// A UUID as text: tells clusters of one name apart.
+    /// A UUID as a string. Distinguishes clusters with the same name.
     pub id: String,
 }
 
-/// Everything that the cluster knows about itself. Cloning costs a few counters.
+/// All metadata of the cluster. Cloning is cheap: the parts are reference-counted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct State {
     /// The log index of the last entry applied.
@@ -40,7 +40,7 @@ pub struct State {
     pub access: Shared<Access>,
     #[serde(default, skip_serializing_if = "has_none")]
     pub programs: Shared<Programs>,
-    /// What may be written to the log and to files.
+    /// The newest format that may be written to the log and to files.
     #[serde(default, skip_serializing_if = "Format::is_first")]
     pub format: Format,
 }
@@ -54,27 +54,27 @@ fn has_none(programs: &Shared<Programs>) -> bool {
 }
 
 impl State {
-    /// Whether all instances know tiers, rules and fullness.
+    /// Whether the cluster's format supports tiers, placement rules and balancing by memory usage.
     pub fn has_tiers(&self) -> bool {
         self.format >= crate::op::TIERS
     }
 
-    /// The state for a snapshot.
+    /// Encodes the state for a snapshot.
     ///
-    /// Errors: `Internal` when the encoder refuses, which no state makes it do.
+    /// Errors: `Internal` if encoding fails, which cannot happen for any state.
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         encode(self, self.format)
     }
 
-    /// Reads what `to_bytes` wrote, as a build that knows formats up to `reads`.
+    /// Decodes the output of `to_bytes`. `reads` is the newest format that this build supports.
     ///
-    /// Errors: `Corrupted` for anything else; a newer format says so.
+    /// Errors: `Corrupted` for invalid bytes; for a newer format the message says so.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let state: Self = decode("a catalog snapshot", bytes, reads)?;
         state.format.check("a catalog snapshot", reads)?;
         state
             .check()
-            .map_err(|broken| Error::new(Code::Corrupted, format!("a catalog snapshot is broken: {broken}")))?;
+            .map_err(|broken| Error::new(Code::Corrupted, format!("a catalog snapshot is inconsistent: {broken}")))?;
         Ok(state)
     }
 
@@ -85,11 +85,11 @@ impl State {
     pub fn digest(&self) -> Result<u64> {
         let sequences = Shared::new(self.sequences.without_positions());
         let programs = Shared::new(self.programs.without_files());
-        let timeless = Self { index: 0, sequences, programs, ..self.clone() };
-        Ok(xxh3_64(&timeless.to_bytes()?))
+        let comparable = Self { index: 0, sequences, programs, ..self.clone() };
+        Ok(xxh3_64(&comparable.to_bytes()?))
     }
 
-    /// What holds between the parts of any state that came about by `apply`.
+    /// Checks the invariants between the parts, which hold in every state that `apply` produces.
     pub(crate) fn check(&self) -> std::result::Result<(), String> {
         let ensure = |holds: bool, what: &dyn Fn() -> String| if holds { Ok(()) } else { Err(what()) };
         let topology = &self.topology;
@@ -98,35 +98,36 @@ impl State {
             ensure(keyed, &|| format!("instance \"{name}\" has a wrong name or Raft id"))?;
         }
         for (name, replicaset) in &topology.replicasets {
-            ensure(topology.tiers.contains_key(&replicaset.tier), &|| format!("\"{name}\" is of no tier"))?;
+            ensure(topology.tiers.contains_key(&replicaset.tier), &|| {
+                format!("\"{name}\" belongs to an unknown tier")
+            })?;
             let members: Vec<_> = topology.members(name).map(|member| &member.name).collect();
             ensure(!members.is_empty() || self.has_tiers() && replicaset.master_term == 0, &|| {
                 format!("\"{name}\" has no members")
             })?;
             ensure(replicaset.in_sync.iter().all(|i| members.contains(&i)), &|| {
-                format!("\"{name}\" counts a stranger in sync")
+                format!("\"{name}\" has a non-member in its in-sync set")
             })?;
-            let crowned = replicaset.master.as_ref().is_none_or(|master| replicaset.in_sync.contains(master));
-            ensure(crowned, &|| format!("the master of \"{name}\" is not in sync"))?;
+            let master_in_sync = replicaset.master.as_ref().is_none_or(|master| replicaset.in_sync.contains(master));
+            ensure(master_in_sync, &|| format!("the master of \"{name}\" is not in sync"))?;
         }
         for (tier, entry) in &self.placement.maps {
             let wanted = topology.tiers.get(tier).map(|tier| tier.bucket_range());
             ensure(wanted == Some(entry.map.buckets()), &|| format!("the map of \"{tier}\" has a wrong size"))?;
             let known = entry.map.ranges().iter().all(|range| topology.replicasets.contains_key(&range.replicaset));
-            ensure(known, &|| format!("buckets of \"{tier}\" belong to nobody"))?;
+            ensure(known, &|| format!("buckets of \"{tier}\" belong to an unknown replicaset"))?;
         }
         for (name, table) in &self.schema.tables {
             ensure(table.name == *name, &|| format!("table \"{name}\" has a wrong name"))?;
             let sequences = table.columns.iter().filter_map(|column| column.generated.as_ref()?.sequence());
             let mut running = sequences.map(|sequence| self.sequences.running.contains_key(&sequence.id));
-            ensure(running.all(|is_running| is_running), &|| format!("table \"{name}\" counts on no sequence"))?;
+            ensure(running.all(|is_running| is_running), &|| format!("table \"{name}\" uses an unknown sequence"))?;
         }
         self.access.check()?;
         for (name, view) in &self.schema.views {
-            let is_there =
-                |used: &String| self.schema.tables.contains_key(used) || self.schema.views.contains_key(used);
-            let is_whole = view.name == *name && view.uses.iter().all(is_there);
-            ensure(is_whole, &|| format!("view \"{name}\" reads what is not there"))?;
+            let exists = |used: &String| self.schema.tables.contains_key(used) || self.schema.views.contains_key(used);
+            let is_valid = view.name == *name && view.uses.iter().all(exists);
+            ensure(is_valid, &|| format!("view \"{name}\" reads an unknown table or view"))?;
             ensure(!self.schema.tables.contains_key(name), &|| format!("\"{name}\" is a table and a view"))?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! What holds for every log: the same log gives the same state, a snapshot and the rest of the log give it too, nothing
-//! panics, and the parts of the state fit together after every entry.
+//! Properties of every log: the same log gives the same state, with or without a snapshot in between; nothing panics;
+//! and the invariants hold after every entry.
 
 use crate::*;
 use model::access::ADMIN;
@@ -63,13 +63,13 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
     }
 }
 
-/// Picks from what is there, or names something that is not.
+/// Picks one of the items, or sometimes a name that does not exist.
 fn pick<T: Clone>(items: impl Iterator<Item = T>, n: u8, other: T) -> T {
     let items: Vec<T> = items.collect();
     items.get(usize::from(n) % (items.len() + 1)).cloned().unwrap_or(other)
 }
 
-/// An operation from four random bytes, mostly one that makes sense in this state.
+/// Builds an operation from four random bytes, usually a valid one for this state.
 fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
     let topology = &state.topology;
     let instance: InstanceName = pick(topology.instances.keys().cloned(), a, "nobody".into());
@@ -290,7 +290,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn one_log_gives_one_state_through_any_snapshot(
+    fn the_same_log_gives_the_same_state_with_any_snapshot(
         bytes in proptest::collection::vec(any::<[u8; 4]>(), 1..150),
         cut in any::<proptest::sample::Index>(),
     ) {
@@ -310,7 +310,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_not_applied_changes_nothing(bytes in proptest::collection::vec(any::<[u8; 4]>(), 1..100)) {
+    fn a_rejected_entry_changes_nothing(bytes in proptest::collection::vec(any::<[u8; 4]>(), 1..100)) {
         let mut state = State::default();
         for (at, four) in bytes.iter().enumerate() {
             let before = state.clone();
@@ -330,7 +330,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_no_entry_are_refused(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), flips in any::<[proptest::sample::Index; 3]>()) {
+    fn corrupted_entries_are_refused(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), flips in any::<[proptest::sample::Index; 3]>()) {
         let _ = Entry::from_bytes(&bytes, Format::NEWEST);
         let _ = State::from_bytes(&bytes, Format::NEWEST);
         let mut damaged = Entry::new(bootstrap(2)).to_bytes().unwrap();
@@ -344,7 +344,7 @@ proptest! {
     }
 }
 
-/// The same logs each time, for `run`.
+/// Reproducible random logs for `run`.
 pub(crate) fn random_logs(count: usize) -> impl Iterator<Item = Vec<[u8; 4]>> {
     let mut seed: u64 = 1;
     let mut next = move || {
@@ -354,7 +354,7 @@ pub(crate) fn random_logs(count: usize) -> impl Iterator<Item = Vec<[u8; 4]>> {
     (0..count).map(move |_| (0..150).map(|_| (next() << 1 ^ next()).to_be_bytes()).collect())
 }
 
-/// The random logs are worth something: they make everything happen.
+/// Checks that the random logs cover every operation.
 #[test]
 fn random_logs_reach_every_operation() {
     let mut seen: BTreeMap<String, [u32; 2]> = BTreeMap::new();
@@ -372,7 +372,7 @@ fn random_logs_reach_every_operation() {
 }
 
 #[test]
-fn what_a_format_brings_is_refused_by_builds_that_can_not_read_it() {
+fn older_builds_refuse_data_of_a_newer_format() {
     let mut asked = Asked::new(2);
     let before = asked.0.to_bytes().unwrap();
     assert!(State::from_bytes(&before, Format::FIRST).is_ok());
@@ -392,7 +392,7 @@ fn what_a_format_brings_is_refused_by_builds_that_can_not_read_it() {
     asked.join(2, "b");
 }
 
-/// A cluster of one, and a way to ask it for things.
+/// A single-instance cluster with helpers that apply operations.
 struct Asked(State);
 
 impl Asked {
@@ -422,7 +422,7 @@ impl Asked {
 }
 
 #[test]
-fn newcomers_fill_replicasets_apart_from_their_kind() {
+fn joining_instances_fill_replicasets_across_failure_domains() {
     let mut asked = Asked::new(2);
     let places: Vec<String> =
         [(2, "a"), (3, "b"), (4, "b"), (5, "b"), (6, "c")].map(|(n, dc)| asked.join(n, dc)).into();
@@ -433,7 +433,7 @@ fn newcomers_fill_replicasets_apart_from_their_kind() {
 }
 
 #[test]
-fn a_newcomer_waits_for_a_master_to_copy_unless_it_is_the_first() {
+fn a_joining_instance_waits_for_a_master_to_copy_unless_it_is_the_first() {
     let mut asked = Asked::new(2);
     assert_eq!([asked.join(2, "a"), asked.join(3, "b"), asked.join(4, "b")], ["default_2", "default_1", "default_2"]);
     let mut topology = Topology::clone(&asked.0.topology);
@@ -460,7 +460,7 @@ fn a_name_belongs_to_its_data_until_it_is_expelled() {
     asked.ok(join(2, 0));
     let instance = asked.0.topology.instances[&"i2".into()].clone();
     assert_eq!((instance.incarnation, instance.raft_id), (2, 2));
-    // A report about the incarnation before is too late.
+    // A report about the previous incarnation is stale.
     let report = |incarnation, state| Op::SetInstanceState { instance: "i2".into(), incarnation, state };
     assert_eq!(asked.error(report(1, InstanceState::Online)).0, Code::Conflict);
     assert_eq!(asked.error(report(2, InstanceState::Expelled)).0, Code::Conflict);
@@ -474,7 +474,7 @@ fn a_name_belongs_to_its_data_until_it_is_expelled() {
 }
 
 #[test]
-fn what_a_schema_change_makes_is_usable_after_the_commit_and_gone_after_an_abort() {
+fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
     let mut asked = Asked::new(1);
     let create = |name: &str| Op::SchemaPrepare {
         change: SchemaChange::CreateTable { table: table(name, true) },
@@ -514,7 +514,7 @@ fn what_a_schema_change_makes_is_usable_after_the_commit_and_gone_after_an_abort
 }
 
 #[test]
-fn a_condition_is_in_force_while_it_is_pending_and_gone_after_an_abort() {
+fn a_constraint_applies_while_pending_and_is_removed_by_an_abort() {
     let mut asked = Asked::new(1);
     let change = |change| Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN };
     let alter = |alteration| change(SchemaChange::AlterTable { table: "t".into(), alteration });
@@ -534,7 +534,7 @@ fn a_condition_is_in_force_while_it_is_pending_and_gone_after_an_abort() {
 }
 
 #[test]
-fn numbers_are_leased_once_and_make_no_version() {
+fn sequence_numbers_are_leased_once_without_changing_the_catalog_version() {
     let mut asked = Asked::new(1);
     let sequence = Sequence { max: 25, ..Sequence::default() };
     let create = SchemaChange::CreateSequence { name: "s".into(), sequence };
@@ -553,7 +553,7 @@ fn numbers_are_leased_once_and_make_no_version() {
 }
 
 #[test]
-fn a_move_ends_only_on_the_word_of_present_masters() {
+fn only_the_current_masters_can_finish_a_move() {
     let mut asked = Asked::new(1);
     asked.join(2, "b");
     asked.ok(Op::AssignBuckets { tier: "default".into(), owners: vec![(BucketRange::new(1, 30), "default_1".into())] });
@@ -618,7 +618,7 @@ fn kept(number: u32, rows: u64) -> Option<Kept> {
 }
 
 #[test]
-fn a_change_of_master_says_what_it_kept() {
+fn a_change_of_master_records_its_switch_point() {
     let mut asked = trio();
     let code = |outcome: Outcome| outcome.into_result().map_err(|error| error.code);
     assert_eq!(code(asked.set_master(2, Some("i2"), kept(2, 7))), Err(Code::Conflict), "nobody was fenced");
@@ -632,7 +632,7 @@ fn a_change_of_master_says_what_it_kept() {
 }
 
 #[test]
-fn a_member_is_counted_in_on_a_promise_about_what_it_is_now() {
+fn a_member_joins_the_in_sync_set_only_if_its_record_is_unchanged() {
     let mut asked = trio();
     let without = asked.count_in(["i1", "i2"]);
     asked.ok(without);
@@ -646,7 +646,7 @@ fn a_member_is_counted_in_on_a_promise_about_what_it_is_now() {
 }
 
 #[test]
-fn who_has_thrown_its_data_away_comes_back_in_its_place_as_another_voter() {
+fn an_instance_that_discarded_its_data_rejoins_with_a_new_raft_id() {
     let mut asked = trio();
     let replace = |n: u8, old: u8, new: u8| Op::Join {
         instance: newcomer(n, new, "b"),
@@ -660,7 +660,7 @@ fn who_has_thrown_its_data_away_comes_back_in_its_place_as_another_voter() {
     assert_eq!((i2.raft_id, i2.incarnation, i2.state), (4, 2, InstanceState::Joining));
     assert_eq!(i2.replicaset.as_str(), "default_1");
     assert!(!asked.0.topology.replicasets[&"default_1".into()].in_sync.contains(&"i2".into()));
-    // The response was lost: the instance asks again.
+    // The response was lost: the instance retries.
     asked.ok(replace(2, 0, 1));
     assert_eq!(asked.0.topology.instances[&"i2".into()].raft_id, 4);
     let alone = asked.count_in(["i1"]);
@@ -670,7 +670,7 @@ fn who_has_thrown_its_data_away_comes_back_in_its_place_as_another_voter() {
 }
 
 #[test]
-fn who_has_lost_its_raft_log_keeps_its_rows_and_is_another_voter() {
+fn an_instance_that_lost_its_raft_log_keeps_its_rows_and_gets_a_new_raft_id() {
     let mut asked = trio();
     let renumber = |n: u8, forgets| Op::Renumber { instance: newcomer(n, 0, "b"), tier: "default".into(), forgets };
     let members = |asked: &Asked| asked.0.topology.replicasets[&"default_1".into()].in_sync.len();
@@ -680,7 +680,7 @@ fn who_has_lost_its_raft_log_keeps_its_rows_and_is_another_voter() {
     assert_eq!((i2.raft_id, i2.incarnation, i2.state), (4, record.incarnation + 1, InstanceState::Offline));
     assert_eq!((i2.uuid, i2.replicaset), (record.uuid, record.replicaset));
     assert_eq!(members(&asked), before - 1, "rows may be gone with the log");
-    // The request comes once more.
+    // A duplicate request.
     asked.ok(renumber(2, record.raft_id));
     assert_eq!(asked.0.topology.instances[&"i2".into()].raft_id, 4);
     asked.ok(renumber(1, 1));
@@ -694,7 +694,7 @@ fn who_has_lost_its_raft_log_keeps_its_rows_and_is_another_voter() {
 }
 
 #[test]
-fn who_may_have_lost_the_end_of_its_log_is_not_counted_on_while_others_have_everything() {
+fn an_instance_leaves_the_in_sync_set_after_a_power_loss_unless_it_is_the_last() {
     let mut asked = trio();
     let restart = |n: u8, lost_power| {
         let instance = Newcomer { lost_power, ..newcomer(n, 0, "b") };
@@ -714,7 +714,7 @@ fn who_may_have_lost_the_end_of_its_log_is_not_counted_on_while_others_have_ever
 }
 
 #[test]
-fn a_master_that_begins_another_life_begins_a_term_whose_cut_holds_for_its_own_rows() {
+fn a_restarted_master_begins_a_term_whose_switch_point_covers_its_own_rows() {
     let mut asked = trio();
     let only = asked.count_in(["i1"]);
     asked.ok(only);
@@ -732,7 +732,7 @@ fn a_master_that_begins_another_life_begins_a_term_whose_cut_holds_for_its_own_r
 }
 
 #[test]
-fn a_master_hands_over_to_a_member_that_can_take_over() {
+fn a_switchover_requires_an_online_in_sync_member() {
     let mut asked = trio();
     let hand_over = |to: &str| Op::HandOver { replicaset: "default_1".into(), to: to.into() };
     asked.ok(hand_over("i2"));
@@ -741,7 +741,7 @@ fn a_master_hands_over_to_a_member_that_can_take_over() {
     assert_eq!(asked.error(hand_over("i9")).0, Code::NoSuchInstance);
     let without = asked.count_in(["i1", "i3"]);
     asked.ok(without);
-    assert_eq!(heir(&asked), None, "who is not in sync can not take over");
+    assert_eq!(heir(&asked), None, "a member that is not in sync cannot become master");
     assert_eq!(asked.error(hand_over("i2")).0, Code::Conflict);
     asked.ok(hand_over("i3"));
     asked.set_master(2, None, None).into_result().unwrap();

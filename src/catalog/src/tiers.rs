@@ -1,4 +1,4 @@
-//! Tiers that are made, changed and dropped, and what they ask of their instances.
+//! CREATE, ALTER and DROP TIER, and the requirements that a tier places on its instances.
 
 use crate::apply::{Change, Changes};
 use crate::membership::check_tier;
@@ -22,12 +22,12 @@ const TEXT_BYTES_MAX: usize = 1_024;
 /// Failure domains, or labels.
 type Pairs = BTreeMap<String, String>;
 
-/// Values that an instance has all of, each as a failure domain or as a label.
+/// Selects the instances that have all of these name-value pairs, each as a failure domain or a label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selector(pub Pairs);
 
 impl Selector {
-    /// Reads `region=eu, disk=ssd`.
+    /// Parses `region=eu, disk=ssd`.
     fn parse(text: &str) -> Option<Self> {
         let pair = |item: &str| {
             let (name, value) = item.split_once('=').map(|(name, value)| (name.trim(), value.trim()))?;
@@ -56,20 +56,20 @@ fn written(pairs: &Pairs) -> impl Iterator<Item = String> {
     pairs.iter().map(|(name, value)| format!("{name}={value}"))
 }
 
-/// What a tier asks of its replicasets beside their size.
+/// The placement options of a tier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// None: as the setting says.
+    /// None: use the cluster setting.
     pub min_in_sync: Option<u32>,
     pub inside: Selector,
-    /// The failure domains in which copies differ, the most important first; none: all, alike.
+    /// The failure domains in which replicas should differ, most important first. Empty: all domains, equally.
     pub apart: Vec<String>,
     pub masters: Selector,
 }
 
 impl Policy {
-    /// How bad it is to have two copies on instances in these domains; 0 when they share none that counts. Sums over a few
-    /// replicasets keep the order of `apart`.
+    /// The cost of placing two replicas in these failure domains; 0 if they share no relevant one. Sums over a few
+    /// replicasets preserve the priority order of `apart`.
     pub fn clash(&self, a: &Pairs, b: &Pairs) -> i64 {
         let is_shared = |name: &String| i64::from(a.get(name).is_some_and(|value| b.get(name) == Some(value)));
         match self.apart.is_empty() {
@@ -172,7 +172,7 @@ impl State {
         let mut spec = TierSpec { name: name.clone(), replication_factor, bucket_count, can_vote };
         set_options(&mut spec, &mut tier.policy, options)?;
         if spec.bucket_count != bucket_count {
-            let error = Error::new(Code::Unsupported, format!("the bucket_count of tier \"{name}\" can not change"));
+            let error = Error::new(Code::Unsupported, format!("the bucket_count of tier \"{name}\" cannot be changed"));
             return Err(error.with_hint("create another tier, and move the tables there with SET TIER"));
         }
         (tier.replication_factor, tier.can_vote, tier.version) = (spec.replication_factor, spec.can_vote, version);
@@ -189,7 +189,7 @@ impl State {
         Ok(vec![Change::Tier(name.clone())])
     }
 
-    /// Errors: `Argument` when none of these instances stays and may vote.
+    /// Errors: `Argument` unless one of the matching instances stays and may vote.
     pub(crate) fn require_voter(&self, among: impl Fn(&Instance) -> bool) -> Result<()> {
         let may_vote = |instance: &Instance| self.topology.tiers.get(&instance.tier).is_some_and(|tier| tier.can_vote);
         if self.topology.instances.values().any(|instance| !instance.expelling && may_vote(instance) && among(instance))
@@ -200,7 +200,7 @@ impl State {
             .with_hint("start one in a tier with can_vote = true"))
     }
 
-    /// The tier's instances leave, and it goes with the last of them.
+    /// Marks the tier as dropped and expels its instances. The record is deleted when the last of them has left.
     fn drop_tier(&mut self, name: &TierName, version: u64) -> Changes {
         let tables = self.tables_in(name).join(", ");
         if !tables.is_empty() {
@@ -234,7 +234,7 @@ impl State {
         placement.balancing.retain(|tier, _| topology.tiers.contains_key(tier));
     }
 
-    /// The users' tables that have rows in a tier, or copies of rows.
+    /// The user tables that have rows in a tier, including copies made by a relocation.
     pub fn tables_in(&self, tier: &TierName) -> Vec<&str> {
         let uses = |table: &&model::Table| {
             table.tiers().contains(&tier)
@@ -243,7 +243,7 @@ impl State {
         self.schema.public_tables().filter(uses).map(|table| table.name.as_str()).collect()
     }
 
-    /// The members that have to be in sync for a replicaset to take writes.
+    /// The number of members that must be in sync for a replicaset to accept writes.
     pub fn min_in_sync(&self, replicaset: &Replicaset) -> usize {
         let setting = self.settings.count(Setting::MinInSync);
         match self.topology.tiers.get(&replicaset.tier).filter(|_| self.has_tiers()) {
@@ -258,7 +258,7 @@ impl State {
         selector.takes(&instance.failure_domain, self.programs.labels.get(&instance.name))
     }
 
-    /// Why no instance of the cluster is selected; None when one is.
+    /// Explains why a selector matches no instance; None if it matches one.
     pub fn why_nobody(&self, selector: &Selector) -> Option<String> {
         let instances = || self.topology.instances.values().filter(|instance| !instance.expelling);
         if instances().any(|instance| self.selects(selector, instance)) {
@@ -276,9 +276,9 @@ impl State {
         ))
     }
 
-    /// A tier that can be given rows.
+    /// Returns the tier if it is ready to store rows.
     ///
-    /// Errors: `Config`, with what it lacks.
+    /// Errors: `Config`, with the reason.
     pub fn ready_tier(&self, name: &TierName) -> Result<&Tier> {
         let tier = self.topology.open_tier(name)?;
         if tier.bucket_count == 0 {
@@ -298,7 +298,7 @@ impl State {
 }
 
 impl Tier {
-    /// Errors: `Config` for an instance that stands elsewhere.
+    /// Errors: `Config` if the instance does not match the tier's `inside` selector.
     pub(crate) fn check_inside(&self, name: &InstanceName, domains: &Pairs, labels: Option<&Pairs>) -> Result<()> {
         if self.policy.inside.takes(domains, labels) {
             return Ok(());

@@ -1,6 +1,6 @@
 //! The members of the cluster: tiers, instances and replicasets.
 //!
-//! Only data and look-ups are here; `membership` and `mastership` change it.
+//! This file has the data types and look-ups; the submodules have the operations that change them.
 
 use crate::op::is_default;
 use crate::tiers::Policy;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use sharding::BucketRange;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Instances that the catalog remembers at most, expelled ones with them.
+/// Maximum number of instance records, including expelled instances.
 pub const INSTANCES_MAX: usize = 1024;
 pub const TIERS_MAX: usize = 64;
 /// Tarantool replicates among 32 instances at most, and the last id stays free for one that is being replaced.
@@ -19,7 +19,7 @@ pub const REPLICATION_FACTOR_MAX: u32 = 31;
 pub const WEIGHT_MAX: u32 = 1_000_000;
 pub const WEIGHT_DEFAULT: u32 = 1;
 
-/// A tier as it is asked for.
+/// The parameters for creating a tier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TierSpec {
     pub name: TierName,
@@ -36,22 +36,23 @@ pub struct Tier {
     pub replication_factor: u32,
     pub bucket_count: u32,
     pub can_vote: bool,
-    /// Replicasets made so far: the number in the next one's name.
+    /// The number of replicasets created so far; used to name the next one.
     pub replicasets_made: u64,
     /// The catalog version that last changed this record.
     pub version: u64,
-    /// The number in front of its first bucket: a multiple of their count, so that a bucket less 1 hashes to itself.
+    /// The id before the tier's first bucket. A multiple of `bucket_count`, so that a bucket id minus 1 hashes to that
+    /// bucket.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bucket_offset: u32,
     #[serde(default, skip_serializing_if = "is_default")]
     pub policy: Policy,
-    /// Its instances are leaving.
+    /// Whether the tier was dropped and its instances are being expelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_dropped: bool,
 }
 
 impl Tier {
-    /// Whether the cluster was founded with it.
+    /// Whether this is the tier that the cluster was bootstrapped with.
     pub fn is_founding(&self) -> bool {
         self.bucket_offset == 0
     }
@@ -65,18 +66,18 @@ impl Tier {
     }
 }
 
-/// An instance as it introduces itself.
+/// The description that an instance sends when it joins or restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Newcomer {
     pub name: InstanceName,
-    /// The UUID of the instance's box, as text: tells a restart from another instance of the same name.
+    /// The UUID of the instance's box. Distinguishes a restart from another instance with the same name.
     pub uuid: String,
     /// The address where others reach the instance: `host:port`.
     pub address: String,
     /// The failure domain, like `{dc = "a", rack = "7"}`.
     pub failure_domain: BTreeMap<String, String>,
-    /// Whether the machine has restarted since the instance was online while its log was not forced to the disk: the
-    /// end of the log may be lost.
+    /// Whether the machine rebooted while the instance was online without fsync, so that the end of its log may be
+    /// lost.
     #[serde(default)]
     pub lost_power: bool,
     /// The newest format that the instance's build reads.
@@ -84,19 +85,19 @@ pub struct Newcomer {
     pub reads: Format,
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    /// The dead instance whose place it takes.
+    /// The dead instance that this one replaces.
     #[serde(default, skip_serializing_if = "is_default")]
     pub succeeds: Option<InstanceName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum InstanceState {
-    /// Known, never seen ready.
+    /// Registered, but has never been ready.
     Joining,
     Online,
     /// Not reachable, or restarted and not ready again.
     Offline,
-    /// Out for good: its data never counts again.
+    /// Permanently removed: its data is never used again.
     Expelled,
 }
 
@@ -123,26 +124,26 @@ pub struct Instance {
     /// Counts the starts of the process.
     pub incarnation: u64,
     pub state: InstanceState,
-    /// Whether the instance was asked to leave.
+    /// Whether the instance's expulsion was requested.
     pub expelling: bool,
     /// The catalog version that last changed this record.
     pub version: u64,
-    /// Its `memtx_memory`, once the governor has heard of it.
+    /// Its `memtx_memory`, once reported to the governor.
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub transfer: Option<Transfer>,
 }
 
-/// An instance is to discard its rows and to join another replicaset.
+/// An order for an instance to discard its rows and join another replicaset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// None: wherever a newcomer would.
+    /// None: choose the replicaset as for a new instance.
     pub to: Option<ReplicasetName>,
 }
 
 impl Instance {
-    /// Whether the instance keeps its place in its replicaset.
+    /// Whether the instance is neither being expelled nor transferred.
     pub fn stays(&self) -> bool {
         self.state != InstanceState::Expelled && !self.expelling && self.transfer.is_none()
     }
@@ -151,7 +152,7 @@ impl Instance {
         self.state == InstanceState::Online
     }
 
-    /// Whether others may count on this incarnation, or will when they hear of it.
+    /// Whether other instances may rely on this incarnation: it is online, or the catalog has not recorded it yet.
     pub fn is_counted_on(&self, incarnation: u64) -> bool {
         self.is_online() || self.incarnation != incarnation
     }
@@ -167,42 +168,42 @@ pub enum ReplicasetState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicaset {
     pub name: ReplicasetName,
-    /// The UUID of the replicaset's box, made from the cluster's id and the name.
+    /// The UUID of the replicaset's box, derived from the cluster's id and the name.
     pub uuid: String,
     pub tier: TierName,
     pub master: Option<InstanceName>,
-    /// The previous master, while a term has none: it may not know yet.
+    /// The previous master, while the term has no master. It may not know yet that it was deposed.
     #[serde(default)]
     pub deposed: Option<InstanceName>,
-    /// The member that the master was asked to hand over to.
+    /// The target of a requested switchover.
     #[serde(default)]
     pub heir: Option<InstanceName>,
-    /// Counts masters: one more before each change, so that two of them never share a term.
+    /// Incremented before each change of master, so that two masters never share a term.
     pub master_term: u64,
     /// The members that hold every acknowledged write. A write needs all of them; a new master is one of them.
     pub in_sync: BTreeSet<InstanceName>,
-    /// What each change of master has kept.
+    /// The switch points of past changes of master.
     #[serde(default)]
     pub history: History,
-    /// The replicaset's share of the tier's buckets, against the others' weights.
+    /// The replicaset's share of the tier's buckets, relative to the other weights.
     pub weight: u32,
     pub state: ReplicasetState,
     /// The catalog version that last changed this record.
     pub version: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_weight_set: bool,
-    /// The master that an operator has asked for, until another takes over.
+    /// The master that an operator chose. Cleared when another member becomes master.
     #[serde(default, skip_serializing_if = "is_default")]
     pub chosen: Option<InstanceName>,
 }
 
 impl Replicaset {
-    /// Whether somebody has set the weight: otherwise it follows the memory.
+    /// Whether the weight was set explicitly. Otherwise the share of buckets depends on memory size.
     pub fn has_own_weight(&self) -> bool {
         self.is_weight_set || self.weight != WEIGHT_DEFAULT
     }
 
-    /// Whether a member is its master, or the only one in sync: no other may have what it has acknowledged.
+    /// Whether a member is the master or the only one in sync, and so may have the only copy of acknowledged writes.
     pub fn needs(&self, member: &InstanceName) -> bool {
         self.master.as_ref() == Some(member) || self.in_sync.iter().eq([member])
     }
@@ -216,12 +217,12 @@ pub struct Topology {
     pub replicasets: BTreeMap<ReplicasetName, Replicaset>,
     /// The last Raft id given out; never reused.
     pub raft_id_last: RaftId,
-    /// The last bucket of the newest tier, if there has been a second; numbers are never reused.
+    /// The highest bucket id given out, or 0 if there has only been one tier. Ids are never reused.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) bucket_last: u32,
 }
 
-/// Where a newcomer belongs.
+/// The replicaset of a joining instance, and the instance that it copies its data from.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     pub instance: &'a Instance,
@@ -255,7 +256,7 @@ impl Topology {
         self.tiers.get(name).ok_or_else(|| missing(Code::Config, "tier", name.as_str(), names))
     }
 
-    /// A tier that is not dropped. Errors: `Config`.
+    /// Returns the tier unless it is dropped. Errors: `Config`.
     pub fn open_tier(&self, name: &TierName) -> Result<&Tier> {
         let dropped = || Error::new(Code::Config, format!("tier \"{name}\" is dropped: its instances are leaving"));
         Some(self.tier(name)?).filter(|tier| !tier.is_dropped).ok_or_else(dropped)
@@ -266,13 +267,13 @@ impl Topology {
         self.instances.values().filter(move |i| i.tier == *tier && i.state != InstanceState::Expelled)
     }
 
-    /// The members of a replicaset that stay, and the instances on their way to it.
+    /// The members that a replicaset will have once pending expulsions and transfers finish.
     pub fn crew<'a>(&'a self, replicaset: &'a ReplicasetName) -> impl Iterator<Item = &'a Instance> {
         let home = |i: &'a Instance| i.transfer.as_ref().map_or(Some(&i.replicaset), |transfer| transfer.to.as_ref());
         self.instances.values().filter(move |i| !i.expelling && home(i) == Some(replicaset))
     }
 
-    /// Whether a replicaset has been ready, and has as many members as its tier asks for.
+    /// Whether a replicaset is `Ready` and has at least `replication_factor` members that stay.
     pub fn is_complete(&self, replicaset: &Replicaset) -> bool {
         let factor = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor as usize);
         replicaset.state == ReplicasetState::Ready
@@ -307,14 +308,14 @@ impl Topology {
         self.instances.values().find(|instance| instance.raft_id == raft_id)
     }
 
-    /// The members of a replicaset, those that are leaving included, those expelled not; in order of names.
+    /// The members of a replicaset in name order, including those that are leaving but not those already expelled.
     pub fn members<'a>(&'a self, replicaset: &'a ReplicasetName) -> impl Iterator<Item = &'a Instance> {
         let belongs = move |i: &&Instance| i.replicaset == *replicaset && i.state != InstanceState::Expelled;
         self.instances.values().filter(belongs)
     }
 
-    /// The replicaset and donor of an instance that has joined; None while it has to wait for a master to copy, and for
-    /// one that is not known.
+    /// Returns the replicaset and donor of an instance that has joined. None if the instance is unknown, or must wait
+    /// for a master to copy from.
     pub fn place(&self, name: &InstanceName) -> Option<Place<'_>> {
         let instance = self.instances.get(name)?;
         let replicaset = self.replicasets.get(&instance.replicaset)?;
@@ -325,15 +326,16 @@ impl Topology {
         (donor.is_some() || is_first).then_some(Place { instance, replicaset, donor })
     }
 
-    /// Whether an instance may discard its data and copy it anew: no other member needs it, and one is there to ask.
+    /// Whether an instance may discard its data and copy it again: its replicaset does not need it, and another
+    /// instance is online to rejoin through.
     pub fn can_spare(&self, instance: &Instance) -> bool {
         let is_needed = instance.transfer.is_none()
             && self.replicasets.get(&instance.replicaset).is_none_or(|home| home.needs(&instance.name));
         !is_needed && self.instances.values().any(|other| other.is_online() && other.name != instance.name)
     }
 
-    /// Whether a member does its part in its replicaset: it is the master, or `follows` says that it follows that one. A
-    /// master that is away can not be followed, and a member that has its writes may have to take over.
+    /// Whether a member is the master or, according to `follows`, replicates from it. Also true if the master is
+    /// absent: it cannot be followed, and this member may have to take over.
     pub fn is_in_place(&self, member: &Instance, follows: impl FnOnce(&Instance) -> bool) -> bool {
         let home = self.replicasets.get(&member.replicaset);
         let Some(master) = home.and_then(|home| self.instances.get(home.master.as_ref()?)) else { return true };
@@ -350,18 +352,18 @@ impl Topology {
         self.members(replicaset).next().is_none()
     }
 
-    /// Whether every member of the replicaset is leaving, so that it must hand its buckets to others.
+    /// Whether every member is leaving, so that the replicaset must move its buckets to others.
     pub fn is_draining(&self, replicaset: &ReplicasetName) -> bool {
         !self.members(replicaset).any(Instance::stays)
     }
 
-    /// The catalog version as of which an instance's part in the cluster is what it is now: the later one of its own
-    /// and its replicaset's record. An instance that has applied it knows all that it must go by.
+    /// The later of the versions of an instance's record and its replicaset's record. An instance that has applied this
+    /// catalog version knows its current duties.
     pub fn part_version(&self, instance: &Instance) -> u64 {
         self.replicasets.get(&instance.replicaset).map_or(0, |replicaset| replicaset.version).max(instance.version)
     }
 
-    /// The replicaset's present master as moves know it; None without one.
+    /// The tenure of the replicaset's current master; None without a master.
     pub fn tenure(&self, replicaset: &ReplicasetName) -> Option<sharding::Tenure> {
         let record = self.replicasets.get(replicaset)?;
         let master = self.instances.get(record.master.as_ref()?)?;

@@ -1,4 +1,4 @@
-//! The steps by which operators, the governor and masters bring instances and rows to where they belong.
+//! Operations by which operators, the governor and masters change the placement of instances and rows.
 
 use crate::apply::{Change, Changes, conflict};
 use crate::placement::MoveId;
@@ -13,34 +13,34 @@ use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Upkeep {
-    /// The instances leave, if all of them can.
+    /// Expels all of the instances, or none.
     Expel(BTreeSet<InstanceName>),
-    /// They stay after all.
+    /// Cancels the expulsion of the instances.
     Retain(BTreeSet<InstanceName>),
-    /// The weight follows the memory again.
+    /// Clears an explicit weight, so that the share of buckets depends on memory size again.
     ResetWeight(ReplicasetName),
     /// A switchover that the governor does not undo.
     ChooseMaster { replicaset: ReplicasetName, master: InstanceName },
-    /// An instance's `memtx_memory`.
+    /// Records an instance's `memtx_memory`.
     SetMemory { instance: InstanceName, bytes: u64 },
-    /// The instance discards its rows and joins that replicaset, or any that lacks a member.
+    /// Orders the instance to discard its rows and join `to`, or any incomplete replicaset.
     Transfer { instance: InstanceName, to: Option<ReplicasetName> },
-    /// Two moves, each to the owner of the other's buckets.
+    /// Starts two moves that swap bucket ranges between two replicasets.
     Exchange { tier: TierName, sides: [(BucketRange, ReplicasetName); 2] },
-    /// Aborts a move that takes too long; the tier's next ones have half its buckets.
+    /// Aborts a move that takes too long, and limits the tier's next moves to half as many buckets.
     Halve(MoveId),
-    /// The tier is as even as it gets.
+    /// Records that balancing of the tier has finished.
     Balanced(TierName),
-    /// A dropped tier holds nothing any more: its buckets go.
+    /// Deletes the bucket map of a dropped tier that no longer has rows.
     Abandon(TierName),
-    /// A master has done its part of a relocation's phase.
+    /// Records that a master has finished its part of a relocation phase.
     PhaseDone { stage: Stage, replicaset: ReplicasetName, tenure: Tenure },
-    /// The sealed tables of a relocation are served again.
+    /// Returns a relocation to copying, so that its sealed tables are served again.
     Reopen { id: u64, round: u32 },
 }
 
 impl Upkeep {
-    /// Whether an operator asks for it.
+    /// Whether an operator requests this operation, rather than the cluster itself.
     pub(crate) fn is_request(&self) -> bool {
         matches!(self, Self::Expel(_) | Self::Retain(_) | Self::ResetWeight(_) | Self::ChooseMaster { .. })
     }
@@ -54,14 +54,14 @@ impl fmt::Display for Upkeep {
             Self::ResetWeight(replicaset) => write!(f, "the weight of {replicaset} follows its memory"),
             Self::ChooseMaster { replicaset, master } => write!(f, "{replicaset} is to be handed over to {master}"),
             Self::SetMemory { instance, bytes } => write!(f, "{instance} has {} MiB", bytes >> 20),
-            Self::Transfer { instance, to: Some(to) } => write!(f, "{instance} goes to {to}"),
-            Self::Transfer { instance, to: None } => write!(f, "{instance} is set free"),
+            Self::Transfer { instance, to: Some(to) } => write!(f, "{instance} is transferred to {to}"),
+            Self::Transfer { instance, to: None } => write!(f, "{instance} is released from its replicaset"),
             Self::Exchange { sides: [(a, of_a), (b, of_b)], .. } => {
                 write!(f, "exchange {a} of {of_a} for {b} of {of_b}")
             }
-            Self::Halve(id) => write!(f, "move {id} takes too long: go on with half as many buckets"),
+            Self::Halve(id) => write!(f, "move {id} takes too long: continue with half as many buckets"),
             Self::Balanced(tier) => write!(f, "tier {tier} is balanced"),
-            Self::Abandon(tier) => write!(f, "the buckets of tier {tier} go"),
+            Self::Abandon(tier) => write!(f, "drop the buckets of tier {tier}"),
             Self::PhaseDone { stage: (id, _, phase), replicaset, .. } => {
                 write!(f, "relocation {id}, {phase:?}: {replicaset} is done")
             }
@@ -84,7 +84,7 @@ impl State {
                 Ok(vec![Change::Replicaset(replicaset.clone())])
             }
             Upkeep::SetMemory { instance, bytes } => {
-                // Its version stays: masters' promises and leases that name it still hold.
+                // Keep the record's version, so that masters' promises and leases that refer to it stay valid.
                 let unchanged = self.topology.instance(instance)?.version;
                 self.topology
                     .make_mut()

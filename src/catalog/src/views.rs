@@ -1,4 +1,4 @@
-//! Views, and what depends on what: nothing that a view reads goes away or changes its columns under it.
+//! Views and their dependencies: an object that a view reads cannot be dropped or lose columns.
 
 use crate::schema::Schema;
 use crate::shared::Shared;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 pub const VIEWS_MAX: usize = 10_000;
 
 impl Schema {
-    /// Names of the views that read this table or view themselves.
+    /// Names of the views that read this table or view directly.
     fn readers<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
         let reads = move |view: &&Shared<View>| view.uses.iter().any(|used| used == name);
         self.views.values().filter(reads).map(|view| view.name.as_str())
@@ -36,15 +36,15 @@ impl Schema {
         Err(Error::new(Code::InUse, message).with_hint(hint))
     }
 
-    /// How many views lie below a table or view, itself included; None when it is deeper than allowed.
-    fn depth(&self, name: &str, room: usize) -> Option<usize> {
+    /// The nesting depth of views at `name` (0 for a table); None if it exceeds `depth_max`.
+    fn depth(&self, name: &str, depth_max: usize) -> Option<usize> {
         let Some(view) = self.views.get(name) else { return Some(0) };
-        let room = room.checked_sub(1)?;
-        let below: Option<Vec<usize>> = view.uses.iter().map(|used| self.depth(used, room)).collect();
+        let depth_max = depth_max.checked_sub(1)?;
+        let below: Option<Vec<usize>> = view.uses.iter().map(|used| self.depth(used, depth_max)).collect();
         Some(1 + below?.into_iter().max().unwrap_or(0))
     }
 
-    /// Checks a view that is to be made.
+    /// Validates a new view.
     ///
     /// Errors: `AlreadyExists`, `NoSuchTable`, `InvalidStatement`, `InUse`, `LimitExceeded`.
     pub(crate) fn check_view(&self, view: &View, replace: bool) -> Result<()> {

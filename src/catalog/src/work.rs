@@ -1,4 +1,4 @@
-//! What the pending schema change asks of every master before it can be committed.
+//! The work that every master must do before the pending schema change can be committed.
 
 use crate::op::BATCHES;
 use crate::schema::Schema;
@@ -6,23 +6,23 @@ use crate::state::State;
 use model::{Alteration, Index, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
 
-/// What is to be done with the rows that are there, the least first.
+/// The work needed on existing rows, in increasing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RowWork {
     None,
-    /// They have to meet the conditions, to which writes are held already.
+    /// Validate them against the new constraints, which already apply to writes.
     Check,
-    /// They get the columns that they lack, and are checked.
+    /// Fill in their missing columns, and validate them.
     Backfill,
 }
 
 /// The work on one table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TableWork {
-    /// What its space has to be like, with all indexes.
+    /// The definition that its space must match, with all indexes.
     pub table: Table,
     pub rows: RowWork,
-    /// Whether a unique index is built on rows that are there.
+    /// Whether a unique index is built on existing rows.
     pub adds_unique: bool,
 }
 
@@ -32,7 +32,7 @@ impl TableWork {
     }
 
     pub(crate) fn add_index(&mut self, index: Index) {
-        // Tarantool would index the absence of a column that has a value for us.
+        // Old rows lack an added column, so Tarantool would index NULL instead of the column's default.
         let mut fills = index.columns.iter().filter_map(|at| self.table.columns.get(*at)?.added.as_ref());
         if fills.any(|value| !value.is_null()) {
             self.rows = RowWork::Backfill;
@@ -43,7 +43,7 @@ impl TableWork {
 }
 
 impl Schema {
-    /// The work of the pending change; none for one that only takes away.
+    /// The work for the pending change; empty if it only drops or truncates.
     pub fn work(&self) -> Vec<TableWork> {
         let Some(pending) = &self.pending else { return Vec::new() };
         if let Some(staging) = &pending.staging {
@@ -56,7 +56,7 @@ impl Schema {
             SchemaChange::CreateIndex { index, .. } => work.add_index(index.clone()),
             SchemaChange::AlterTable { alteration: Alteration::AddCheck { .. }, .. } => work.rows = RowWork::Check,
             SchemaChange::AlterTable { alteration, .. } => {
-                // `complete_alteration` has tried it before.
+                // Cannot fail: `validate_alteration` has already tried it.
                 let _ = alteration.apply(&mut work.table);
                 if matches!(alteration, Alteration::SetNotNull { .. }) {
                     work.rows = RowWork::Check;
@@ -78,8 +78,7 @@ impl Schema {
 }
 
 impl State {
-    /// Whether buckets have to stay where they are: a row that moves while masters go through a table could be seen by
-    /// none of them.
+    /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
     pub fn holds_moves_back(&self) -> bool {
         let reads_buckets = |work: &TableWork| work.rows != RowWork::None && !work.table.is_global();
         self.format >= BATCHES && self.schema.work().iter().any(reads_buckets)

@@ -1,4 +1,4 @@
-//! What the governor wants done.
+//! The actions that the governor returns for the module to execute.
 
 use catalog::{Entry, SchemaId};
 use model::{InstanceName, RaftId, ReplicasetName};
@@ -9,35 +9,35 @@ use std::fmt;
 /// One step for the module to carry out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Action {
-    /// The rule that wants it, for the log.
+    /// The rule that produced it, for the log.
     pub rule: &'static str,
     pub step: Step,
     /// The catalog version that it was planned on.
     pub planned_on: u64,
 }
 
-/// Every step can be carried out twice without harm. Steps that ask instances end when these have answered or are silent;
-/// what came of them is seen in the next view.
+/// Every step is idempotent. A step that calls instances ends when they have responded or timed out; its result shows
+/// in the next view.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// Propose to the log, and plan again when it has been applied.
     Propose(Box<Entry>),
-    /// Bring Raft to this membership.
+    /// Change Raft's configuration to this membership.
     ChangeMembership { voters: BTreeSet<RaftId>, learners: BTreeSet<RaftId> },
-    /// Hand Raft's leadership over.
+    /// Transfer Raft leadership.
     TransferLeadership { to: RaftId },
-    /// Have the instance follow these members of its replicaset and no others, by their addresses, as the master of this
-    /// term. It refuses when it has rows that are not of the replicaset's history.
+    /// Make the instance replicate from exactly these addresses, as the master of this term. The instance refuses if it
+    /// has diverged from the replicaset's history.
     ConfigureReplication { replicaset: ReplicasetName, term: u64, instance: InstanceName, peers: BTreeSet<String> },
-    /// Have these members stop following the old master, and say which rows they have; before that, have them wait a moment
-    /// for the rows that an old master which takes no more writes has, if that is `reach`.
+    /// Make these members stop replicating from the old master and report their vector clocks. With `reach`, the final
+    /// vector clock of the old master, they first wait briefly to catch up with it.
     Fence { replicaset: ReplicasetName, term: u64, instances: BTreeSet<InstanceName>, reach: Option<Vclock> },
-    /// Have these masters do, or these replicas wait for, the pending schema change.
+    /// Make these masters apply, or these replicas wait for, the pending schema change.
     ApplySchema { id: SchemaId, instances: BTreeSet<InstanceName> },
 }
 
 impl Step {
-    /// What the step works on: the module does not carry out two steps of one key at a time.
+    /// Identifies the step. The module never runs two steps with the same key at once.
     pub fn key(&self) -> String {
         self.to_string()
     }

@@ -1,32 +1,32 @@
-//! Which instance of a tier belongs in which replicaset. In this order:
+//! Decides which instances of a tier belong in which replicaset. The goals, in order of priority:
 //!
-//! 1. rows have as many copies as the tier asks for, and no more;
-//! 2. spares, which are the members of replicasets without rows, form as many complete replicasets as they can;
-//! 3. copies share as few failure domains as they can.
+//! 1. Rows have exactly as many copies as the tier's replication factor.
+//! 2. Spares (members of replicasets without rows) form as many complete replicasets as possible.
+//! 3. Copies share as few failure domains as possible.
 //!
-//! A member is only ever exchanged through a spare: that joins first, and the replicaset then gives up the member that it
-//! can do best without, which may go on to relieve a second replicaset in the same way.
+//! A member is only replaced through a spare. The spare joins first; then the replicaset releases its least useful
+//! member, which may in turn replace a member of a second replicaset.
 
 use crate::{View, fill_limit};
 use catalog::{Instance, InstanceState, Replicaset, Tier};
-use model::ReplicasetName;
+use model::{RaftId, ReplicasetName};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// How long a silent instance on its way to a replicaset keeps others from being arranged.
+/// How long an unresponsive instance that is being transferred blocks other transfers.
 const TRANSIT_MS: u64 = 60_000;
-/// Bounds of the search: members of the worst replicasets, and spares in different places.
+/// Search limits: members of the worst replicasets, and spares with distinct replicasets or failure domains.
 const MEMBERS_MAX: usize = 64;
 const SPARES_MAX: usize = 8;
 
-/// An instance that should go to a replicaset, or become a spare.
+/// A planned transfer of an instance to a replicaset, or to the spares.
 #[derive(Clone, Copy, Debug)]
 pub struct Transfer<'a> {
     pub instance: &'a Instance,
     pub to: Option<&'a ReplicasetName>,
 }
 
-/// A replicaset with the instances that it can count on.
+/// A replicaset with its planned members.
 pub struct Group<'a> {
     pub replicaset: &'a Replicaset,
     pub crew: Vec<&'a Instance>,
@@ -50,8 +50,61 @@ impl Group<'_> {
     }
 }
 
-/// By how much the clashes change, in how many transfers, and the first of them.
-type Way<'a> = (i64, usize, Option<&'a ReplicasetName>);
+// Candidates are ranked by the following structs. Fields compare in order, and the smallest value wins.
+
+/// A sequence of transfers that starts with a released instance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TransferPath<'a> {
+    /// The resulting change of the failure domain overlap; negative is an improvement.
+    overlap_change: i64,
+    transfers: usize,
+    /// The destination of the first transfer; None if the instance becomes a spare.
+    to: Option<&'a ReplicasetName>,
+}
+
+/// Ranks the spares that could join a replicaset with rows.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RecruitRank {
+    home_has_zero_weight: bool,
+    overlap: i64,
+    home_size: usize,
+    is_master: bool,
+    raft_id: RaftId,
+}
+
+/// Ranks the members that an oversized replicaset could release.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ReleaseRank {
+    overlap_change: i64,
+    transfers: usize,
+    is_master: bool,
+    raft_id: Reverse<RaftId>,
+}
+
+/// Ranks the spares that could help complete a replicaset without rows.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GatherRank {
+    overlap: i64,
+    is_master: bool,
+    raft_id: RaftId,
+}
+
+/// Orders the spares that are tried for spreading copies over failure domains.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SpareRank {
+    home_size: usize,
+    home_overlap: Reverse<i64>,
+    is_master: bool,
+}
+
+/// Ranks the replicasets in which a spare could replace a member.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SpreadRank<'a> {
+    overlap_change: i64,
+    transfers: usize,
+    has_rows: bool,
+    to: &'a ReplicasetName,
+}
 
 pub struct Arrangement<'a> {
     view: &'a View<'a>,
@@ -80,7 +133,7 @@ impl<'a> Arrangement<'a> {
         Self { view, tier, factor: tier.replication_factor as usize, groups }
     }
 
-    /// Whether no spare is wanted elsewhere, or may be soon.
+    /// Whether no transfer is needed or in progress.
     pub fn is_at_rest(&self) -> bool {
         self.repair().is_none() && !self.is_changing() && self.improvement().is_none()
     }
@@ -95,7 +148,7 @@ impl<'a> Arrangement<'a> {
             || self.groups.iter().any(|group| group.crew.iter().any(|member| is_coming(group, member)))
     }
 
-    /// What an instance shares with the others of a group.
+    /// The failure domain overlap between an instance and the other members of a group.
     fn clash(&self, instance: &Instance, group: &Group<'_>) -> i64 {
         group.crew.iter().filter(|other| other.name != instance.name).map(|other| self.between(instance, other)).sum()
     }
@@ -108,8 +161,8 @@ impl<'a> Arrangement<'a> {
     pub fn spares(&self) -> impl Iterator<Item = (&Group<'a>, &'a Instance)> {
         let idle = self.groups.iter().filter(|group| !group.has_rows && group.is_live);
         idle.flat_map(|group| group.crew.iter().map(move |member| (group, *member))).filter(|(group, member)| {
-            let has_heir = group.crew.iter().any(|other| other.name != member.name && group.is_in_sync(other));
-            let can_leave = !group.is_led_by(member) || group.crew.len() == 1 || has_heir;
+            let has_successor = group.crew.iter().any(|other| other.name != member.name && group.is_in_sync(other));
+            let can_leave = !group.is_led_by(member) || group.crew.len() == 1 || has_successor;
             member.stays() && member.is_online() && !self.view.is_full(member) && can_leave
         })
     }
@@ -124,28 +177,27 @@ impl<'a> Arrangement<'a> {
         surplus.or_else(|| lacking.iter().find_map(|group| self.recruit(group)))
     }
 
-    /// The best spare for a replicaset with rows.
+    /// Chooses the best spare for a replicaset with rows.
     pub fn recruit(&self, group: &Group<'a>) -> Option<Transfer<'a>> {
-        let rank = |(home, spare): &(&Group<'a>, &Instance)| {
-            (
-                home.replicaset.weight == 0,
-                self.clash(spare, group),
-                home.crew.len(),
-                home.is_led_by(spare),
-                spare.raft_id,
-            )
+        let rank = |(home, spare): &(&Group<'a>, &Instance)| RecruitRank {
+            home_has_zero_weight: home.replicaset.weight == 0,
+            overlap: self.clash(spare, group),
+            home_size: home.crew.len(),
+            is_master: home.is_led_by(spare),
+            raft_id: spare.raft_id,
         };
         let (_, instance) = self.spares().filter(|(_, spare)| self.has_room(spare, group)).min_by_key(rank)?;
         Some(Transfer { instance, to: Some(&group.replicaset.name) })
     }
 
     fn has_room(&self, instance: &Instance, group: &Group<'_>) -> bool {
-        let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |census| census.used_bytes);
+        let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |report| report.used_bytes);
         let is_no_smaller = || instance.memory_bytes >= self.view.state.topology.memory_of(&group.replicaset.name);
         instance.memory_bytes.is_none_or(|bytes| fill_limit(bytes) > used) || is_no_smaller()
     }
 
-    /// A member that a replicaset does not need. `may_go_on`: no other is in want of it.
+    /// Chooses a member that a replicaset does not need. `may_go_on`: no replicaset lacks members, so the released one
+    /// may be used to improve others.
     fn surplus(&self, group: &Group<'a>, may_go_on: bool) -> Option<Transfer<'a>> {
         let has_enough = group.crew.iter().filter(|member| group.is_in_sync(member)).count() >= self.factor;
         let is_over = group.crew.len() > self.factor && has_enough;
@@ -159,17 +211,20 @@ impl<'a> Arrangement<'a> {
         }
         let (stops, ends) =
             if may_go_on { (self.complete_groups(), self.nearly_complete().collect()) } else { (vec![], vec![]) };
-        let way = |member: &&'a Instance| {
-            let (change, length, to) = self.best_way(member, &stops, &ends);
-            (
-                (change - self.clash(member, group), length, group.is_led_by(member), Reverse(member.raft_id)),
-                Transfer { instance: member, to },
-            )
+        let ranked = |member: &&'a Instance| {
+            let path = self.best_way(member, &stops, &ends);
+            let rank = ReleaseRank {
+                overlap_change: path.overlap_change - self.clash(member, group),
+                transfers: path.transfers,
+                is_master: group.is_led_by(member),
+                raft_id: Reverse(member.raft_id),
+            };
+            (rank, Transfer { instance: member, to: path.to })
         };
-        group.crew.iter().map(way).min_by_key(|(rank, _)| *rank).map(|(_, transfer)| transfer)
+        group.crew.iter().map(ranked).min_by_key(|(rank, _)| *rank).map(|(_, transfer)| transfer)
     }
 
-    /// Groups that are well and in use. One with weight 0 is left as it is.
+    /// The healthy groups. Those with weight 0 are left alone.
     fn usable(&self) -> impl Iterator<Item = &Group<'a>> {
         self.groups.iter().filter(|group| group.is_healthy() && group.replicaset.weight > 0)
     }
@@ -178,7 +233,7 @@ impl<'a> Arrangement<'a> {
         self.usable().filter(|group| !group.has_rows && group.crew.len() + 1 == self.factor)
     }
 
-    /// The worst first.
+    /// The complete groups, largest failure domain overlap first.
     fn complete_groups(&self) -> Vec<&Group<'a>> {
         let mut groups: Vec<_> = self.usable().filter(|group| group.crew.len() == self.factor).collect();
         groups.sort_by_cached_key(|group| {
@@ -188,7 +243,7 @@ impl<'a> Arrangement<'a> {
         groups
     }
 
-    /// Each member of these groups whose place an instance could take, with the change of their clashes.
+    /// Each member of these groups that an instance could replace, with the resulting change of overlap.
     fn places<'s>(
         &'s self,
         instance: &'s Instance,
@@ -206,18 +261,24 @@ impl<'a> Arrangement<'a> {
         })
     }
 
-    /// The best way of a free instance: to complete one of `ends` if there are any, or first through one of `stops`.
-    fn best_way(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> Way<'a> {
+    /// The best path for a released instance: it completes one of `ends`, if any, either directly or by replacing a
+    /// member of one of `stops`, which then does.
+    fn best_way(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> TransferPath<'a> {
         let end = |last: &Instance| {
-            ends.iter().map(|end| (self.clash(last, end), 1, Some(&end.replicaset.name))).min().unwrap_or((0, 1, None))
+            let direct =
+                |overlap_change: i64, to: Option<&'a ReplicasetName>| TransferPath { overlap_change, transfers: 1, to };
+            let paths = ends.iter().map(|end| direct(self.clash(last, end), Some(&end.replicaset.name)));
+            paths.min().unwrap_or(direct(0, None))
         };
-        let through = self
-            .places(instance, stops)
-            .map(|(stop, old, change)| (change + end(old).0, 2, Some(&stop.replicaset.name)));
+        let through = self.places(instance, stops).map(|(stop, old, change)| TransferPath {
+            overlap_change: change + end(old).overlap_change,
+            transfers: 2,
+            to: Some(&stop.replicaset.name),
+        });
         through.fold(end(instance), Ord::min)
     }
 
-    /// A transfer for more replicasets, or for copies that are further apart.
+    /// A transfer that completes another replicaset, or spreads copies over more failure domains.
     pub fn improvement(&self) -> Option<Transfer<'a>> {
         if self.is_changing() { None } else { self.gathering().or_else(|| self.spreading()) }
     }
@@ -232,8 +293,11 @@ impl<'a> Arrangement<'a> {
         let to = &fullest.replicaset.name;
         let is_other = |home: &ReplicasetName| home != to && partial.iter().any(|group| group.replicaset.name == *home);
         let spares = self.spares().filter(|(_, spare)| is_other(&spare.replicaset));
-        let (_, instance) =
-            spares.min_by_key(|(home, spare)| (self.clash(spare, fullest), home.is_led_by(spare), spare.raft_id))?;
+        let (_, instance) = spares.min_by_key(|(home, spare)| GatherRank {
+            overlap: self.clash(spare, fullest),
+            is_master: home.is_led_by(spare),
+            raft_id: spare.raft_id,
+        })?;
         Some(Transfer { instance, to: Some(to) })
     }
 
@@ -242,7 +306,11 @@ impl<'a> Arrangement<'a> {
         complete.iter().find_map(|group| self.crowding(group))?;
         let mut spares: Vec<_> =
             self.spares().filter(|(home, _)| home.is_healthy() && home.replicaset.weight > 0).collect();
-        spares.sort_by_key(|(home, spare)| (home.crew.len(), Reverse(self.clash(spare, home)), home.is_led_by(spare)));
+        spares.sort_by_key(|(home, spare)| SpareRank {
+            home_size: home.crew.len(),
+            home_overlap: Reverse(self.clash(spare, home)),
+            is_master: home.is_led_by(spare),
+        });
         let mut seen = BTreeSet::new();
         spares.retain(|(_, spare)| seen.insert((&spare.replicaset, &spare.failure_domain)));
         let best_of = |(home, spare): (&Group<'a>, &'a Instance)| {
@@ -252,18 +320,23 @@ impl<'a> Arrangement<'a> {
             let relief = ends.first().map_or(0, |rest| self.clash(spare, rest));
             let stops: Vec<_> =
                 complete.iter().copied().filter(|group| group.replicaset.name != spare.replicaset).collect();
-            let way = |(stop, old, change): (&Group<'a>, &Instance, i64)| {
-                let (further, length, _) = self.best_way(old, &stops, &ends);
-                (change + further - relief, length, stop.has_rows, &stop.replicaset.name)
+            let rank = |(stop, old, change): (&Group<'a>, &Instance, i64)| {
+                let path = self.best_way(old, &stops, &ends);
+                SpreadRank {
+                    overlap_change: change + path.overlap_change - relief,
+                    transfers: path.transfers,
+                    has_rows: stop.has_rows,
+                    to: &stop.replicaset.name,
+                }
             };
-            let (change, .., to) = self.places(spare, &stops).map(way).min()?;
-            (change < 0).then_some(Transfer { instance: spare, to: Some(to) })
+            let best = self.places(spare, &stops).map(rank).min()?;
+            (best.overlap_change < 0).then_some(Transfer { instance: spare, to: Some(best.to) })
         };
         spares.into_iter().take(SPARES_MAX).find_map(best_of)
     }
 
-    /// A failure domain, with its value, that holds more of a group's copies than it would if they were spread over all of the
-    /// tier's values.
+    /// Finds a failure domain and value that holds more of a group's copies than an even spread over the tier's values
+    /// would.
     pub fn crowding(&self, group: &Group<'a>) -> Option<(&'a String, &'a String)> {
         let apart = &self.tier.policy.apart;
         let mut domains = group.crew.iter().flat_map(|member| &member.failure_domain);

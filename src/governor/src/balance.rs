@@ -1,4 +1,4 @@
-//! One tier as balancing sees it: who is to have how much, who has what, and which buckets should move.
+//! The balancing model of one tier: the target share and the current size of each replicaset, and the buckets to move.
 
 use crate::View;
 use crate::arrangement::Arrangement;
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 const FILL_PERCENT: u64 = 85;
 /// Tarantool gives memory to rows or to indexes in blocks of this size, so about one is of no use to rows.
 const BLOCK_BYTES: u64 = 16 << 20;
-/// Tarantool rounds the size of a row up by as much as one in so many.
+/// Tarantool rounds the size of a row up by at most 1/20.
 const ROUNDING: u64 = 20;
-/// The sizes of buckets, added up, are too small by as much as one in so many.
+/// The sum of the bucket sizes is underestimated by at most 1/50.
 const ESTIMATE: u64 = 50;
-/// A move ends with the piece that brings it to this size.
+/// A move stops growing once it reaches this size.
 const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
 const ROUNDS_MAX: usize = 8;
@@ -33,9 +33,9 @@ pub struct Balance<'a> {
     view: &'a View<'a>,
     tier: &'a Tier,
     pub map: &'a BucketMap,
-    /// The holders of `scales`, in the order of their names.
+    /// The replicasets in name order, at the same indexes as in the balancer.
     pub replicasets: Vec<&'a Replicaset>,
-    /// As it is when the running moves are through.
+    /// The state after the running moves finish.
     pub scales: Scales,
     /// The moves of the tier that have a record, except aborted ones to replicasets without a master.
     pub moves: Vec<&'a Move>,
@@ -47,7 +47,7 @@ impl<'a> Balance<'a> {
         let state = view.state;
         let map = state.placement.map(&tier.name)?;
         let replicasets = state.topology.replicasets_of(&tier.name).collect();
-        // An aborted move ends only when its destination is back, and no buckets go there until then.
+        // An aborted move ends only when its destination is back, and no buckets move there until then.
         let is_left_behind = |record: &Move| state.is_detached(record) && view.live_master(&record.to).is_none();
         let moves = state.placement.moves.values().filter(|m| m.tier == tier.name && !is_left_behind(m)).collect();
         let mut balance = Self { view, tier, map, replicasets, moves, scales: Scales::new(vec![], vec![]) };
@@ -55,7 +55,7 @@ impl<'a> Balance<'a> {
         let holder = |((replicaset, weight), is_measured): ((&&Replicaset, f64), bool)| {
             let name = &replicaset.name;
             let other_bytes =
-                view.survey.masters.get(name).map_or(0, |census| census.used_bytes.saturating_sub(census.row_bytes));
+                view.survey.masters.get(name).map_or(0, |report| report.used_bytes.saturating_sub(report.row_bytes));
             let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
             let is_served = view.live_master(name).is_some() && view.missing_buckets(name) == 0;
             let is_able = is_served && is_measured && !state.is_relocating(&tier.name, name);
@@ -100,7 +100,7 @@ impl<'a> Balance<'a> {
         self.map.owned_by(replicaset).map(|range| self.bytes_of(range.buckets)).sum()
     }
 
-    /// All pieces, and for each replicaset whether the sizes of its own are known.
+    /// Returns all bucket groups, and for each replicaset whether the sizes of its groups are known.
     fn pieces(&self) -> (Vec<Piece>, Vec<bool>) {
         let needs_sizes = self.view.state.has_tiers() && !self.has_no_tables();
         let width = u64::from(Grid::new(self.map.buckets()).buckets_of(0).count());
@@ -120,8 +120,9 @@ impl<'a> Balance<'a> {
         (pieces, is_measured)
     }
 
-    /// A replicaset that is not complete, or whose members may be wanted elsewhere, gets no first share unless there is no
-    /// other. Weights that nobody set are in proportion to memory, and 1 on average. Being offline changes no weight.
+    /// Computes each replicaset's weight. One that is incomplete, or whose members may be needed elsewhere, gets no
+    /// first share unless there is no other. Default weights are proportional to memory and average 1. Being offline
+    /// changes no weight.
     fn weights(&self, pieces: &[Piece]) -> Vec<f64> {
         let (state, topology) = (self.view.state, &self.view.state.topology);
         let mut owns = vec![false; self.replicasets.len()];
@@ -148,12 +149,13 @@ impl<'a> Balance<'a> {
         weights
     }
 
-    /// The holders that have buckets or should have some.
+    /// The indexes of the replicasets that have buckets or should have some.
     pub fn parties(&self) -> impl Iterator<Item = usize> {
         (0..self.replicasets.len()).filter(|at| self.scales.holders[*at].weight > 0.0 || self.scales.bytes[*at] > 0)
     }
 
-    /// Whether buckets are counted instead of weighed: all are next to empty, or older builds tell no sizes.
+    /// Whether to balance by bucket count instead of size: all buckets are almost empty, or older builds report no
+    /// sizes.
     fn is_by_count(&self) -> bool {
         let Scales { holders, pieces, .. } = &self.scales;
         let is_fit = |at: usize| holders[at].is_able && self.scales.memory[at] < holders[at].room;
@@ -161,14 +163,14 @@ impl<'a> Balance<'a> {
             || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.parties().all(is_fit)
     }
 
-    /// Whether moves have begun, or somebody has to get a first share or to lose its last.
+    /// Whether moves have begun, or a replicaset must get its first buckets or lose its last.
     pub fn is_under_way(&self) -> bool {
         let is_due = |at: usize| self.scales.holders[at].weight == 0.0 || self.scales.bytes[at] == 0;
         self.view.state.placement.balancing.contains_key(&self.tier.name)
             || self.parties().any(|at| self.scales.holders[at].is_able && is_due(at))
     }
 
-    /// Whether an imbalance may pass by itself: a bulk load reaches one master after the other.
+    /// Whether an imbalance may be temporary, as when a bulk load reaches one master after another.
     pub fn is_in_flux(&self) -> bool {
         let is_steady = self.view.survey.tiers.get(&self.tier.name).is_some_and(|cells| cells.is_steady);
         !is_steady && !self.is_by_count() && !self.is_under_way()
@@ -198,12 +200,12 @@ impl<'a> Balance<'a> {
         let (mut routes, mut bytes) = (Vec::<Route>::new(), 0);
         for (piece, then) in self.scales.pieces.iter().zip(&after.pieces).rev().filter(|(a, b)| a.owner != b.owner) {
             let (from, to) = (&self.replicasets[piece.owner].name, &self.replicasets[then.owner].name);
-            let goes_on = |last: &&mut Route| {
+            let is_adjacent = |last: &&mut Route| {
                 (&last.from, &last.to, last.buckets.first) == (from, to, piece.buckets.last + 1)
                     && last.buckets.count() + piece.buckets.count() <= buckets_max
                     && bytes < MOVE_BYTES
             };
-            if let Some(last) = routes.last_mut().filter(goes_on) {
+            if let Some(last) = routes.last_mut().filter(is_adjacent) {
                 (last.buckets.first, bytes) = (piece.buckets.first, bytes + piece.bytes);
             } else {
                 routes.push(Route { buckets: piece.buckets, from: from.clone(), to: to.clone() });
@@ -224,7 +226,7 @@ impl<'a> Balance<'a> {
         };
         let wanted = balance::wanted(self.map.bucket_count(), &counts.into_iter().enumerate().map(share).collect());
         let mut routes = balance::routes(self.map, &self.running(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
-        // Buckets of an aborted move can not move again before its copy is deleted.
+        // Buckets of an aborted move cannot move again before its copy is deleted.
         routes.retain(|route| !self.moves.iter().any(|other| other.buckets.overlaps(route.buckets)));
         routes
     }

@@ -1,17 +1,17 @@
-//! What a leader notes while it leads, and the view that it plans on.
+//! The leader's observations during its term, from which it builds the view for planning.
 //!
-//! Responses and silence of instances come in, rounds in which a majority confirmed the leader, and ends of steps; out
-//! go the stamps that renew leases, and a `View`. No other instance keeps any of this: the next leader begins by asking
-//! all of them again.
+//! The inputs are responses and timeouts of instances, confirmations of leadership by a majority, and completed steps.
+//! The outputs are the timestamps that renew leases, and a `View`. None of this is replicated: the next leader polls
+//! all instances again.
 //!
 //! All times are nanoseconds of the leader's own clock, which are never compared with another instance's:
 //!
 //! ```text
-//! look            nothing is known yet, so no instance is judged
-//! heard i2, 10    i2 answered, with its stamp 10
-//! confirmed       a majority says, in a round begun since, that this instance still leads
-//! stamp i2 -> 10  the next question to i2 sends the stamp back, which renews its lease
-//! look            a plan may count on i2's report, and knows when its lease is over
+//! view                  nothing is known yet, so no instance is marked online or offline
+//! record_report i2, 10  i2 responded, with its timestamp 10
+//! confirmed             a majority confirms this leader, in a round that began after that
+//! stamp i2 -> 10        the next request to i2 returns the timestamp, which renews its lease
+//! view                  a plan can use i2's report, and knows when its lease expires
 //! ```
 
 use crate::survey::{Census, Occasion, Survey};
@@ -24,41 +24,41 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
-/// How long a step that failed rests.
+/// The delay before a failed step is retried.
 const REST: u64 = 250 * MS;
 
-/// What a leader notes in one Raft term.
+/// The governor's state on the leader during one Raft term.
 #[derive(Debug)]
 pub struct Leader {
     /// When the last round began that confirmed this leader; 0 before the first.
     confirmed: u64,
     instances: BTreeMap<InstanceName, Known>,
-    /// Steps under way and those that rest, by their keys, and until when they do.
+    /// Steps that are running or backing off, by key, with the time until which they are not planned again.
     busy: BTreeMap<String, u64>,
     pending_since: Option<(SchemaId, u64)>,
     moves_since: BTreeMap<MoveId, u64>,
-    /// When the leader last looked at the cluster.
+    /// The time of the last view.
     looked: u64,
-    /// How often the leader looks at least, unless its process stands still.
+    /// The longest interval between views, unless the process is paused.
     looks_every: u64,
     survey: Arc<Survey>,
-    /// The latest version among each tier's records, and since when it has been.
+    /// The latest version among each tier's records, and the time when it was first seen.
     calm_since: BTreeMap<TierName, (u64, u64)>,
-    /// The catalog version, busy steps and second for which the rules of placement wanted nothing.
+    /// The catalog version, number of busy steps and second at which the placement rules last returned no step.
     idle: Option<(u64, usize, u64)>,
 }
 
-/// What the leader notes of one instance.
+/// The leader's observations of one instance.
 #[derive(Debug)]
 struct Known {
-    /// Since when the instance is observed. What was granted before counts as granted then.
+    /// The start of observation. Leases from earlier leaders are assumed to have been granted at this time.
     since: u64,
     heard: u64,
     grants: Grants,
     report: Option<Observed>,
-    /// Nothing listens at its address: no need to wait for more silence.
+    /// Nothing listens at its address, so there is no need to wait for a timeout.
     is_gone: bool,
-    /// The instance's process has ended, and its lease with it.
+    /// The instance's process has exited, which ends its lease.
     has_ended: bool,
 }
 
@@ -80,7 +80,7 @@ impl Known {
 }
 
 impl Leader {
-    /// A term begins. `looks_every`: how often `look` will be called at least.
+    /// Starts a term. `looks_every` is the longest interval between calls of `view`.
     pub fn new(now: u64, looks_every: u64) -> Self {
         Self {
             confirmed: 0,
@@ -96,17 +96,17 @@ impl Leader {
         }
     }
 
-    /// A majority has confirmed that this instance leads, in a round that began then.
+    /// Records that a majority confirmed this leader in a round that started at `began`.
     pub fn confirmed(&mut self, began: u64) {
         self.confirmed = began;
     }
 
-    /// When the last round began that confirmed this leader; also this instance's own stamp, for nothing travels to it.
+    /// The start of the last round that confirmed this leader. Also serves as the leader's own lease timestamp.
     pub fn confirmed_at(&self) -> u64 {
         self.confirmed
     }
 
-    /// Observes an instance from now on, if it does not yet.
+    /// Starts observing an instance, unless it is already observed.
     pub fn observe(&mut self, name: &InstanceName, now: u64) {
         self.instances.entry(name.clone()).or_insert_with(|| Known {
             since: now,
@@ -123,14 +123,15 @@ impl Leader {
         self.instances.retain(|name, _| stays(name));
     }
 
-    /// The stamp to send back to an instance with the next question; 0 when there is none.
+    /// The timestamp to return to an instance with the next request; 0 if there is none.
     pub fn stamp(&mut self, name: &InstanceName) -> u64 {
         let Some(known) = self.instances.get_mut(name) else { return 0 };
         known.grants.confirmed(self.confirmed);
         known.grants.stamp()
     }
 
-    /// An instance answered, with a stamp of its clock unless it is this one. Returns whether the report is news.
+    /// Records an instance's response, with a timestamp of its clock unless it is the leader. Returns whether the
+    /// report changed.
     pub fn heard(
         &mut self,
         name: &InstanceName,
@@ -141,54 +142,54 @@ impl Leader {
     ) -> bool {
         let Some(known) = self.instances.get_mut(name) else { return false };
         (known.is_gone, known.has_ended, known.heard) = (false, false, now);
-        // An instance that does not know its present part may take itself for the master that it was: it gets no lease.
+        // An instance with an outdated catalog may wrongly believe that it is still master, so it gets no lease.
         let is_current = topology.instances.get(name).is_some_and(|i| topology.part_version(i) == report.seen);
         if let Some(stamp) = stamp.filter(|_| is_current) {
             known.grants.heard(stamp, now);
         }
-        let is_news = known.report.as_ref() != Some(&report);
+        let has_changed = known.report.as_ref() != Some(&report);
         known.report = Some(report);
-        is_news
+        has_changed
     }
 
-    /// An instance did not answer. `is_gone`: nothing listens at its address; `has_ended`: its process is known to have
-    /// ended.
+    /// Records that an instance did not respond. `is_gone`: nothing listens at its address; `has_ended`: its process is
+    /// known to have exited.
     pub fn missed(&mut self, name: &InstanceName, is_gone: bool, has_ended: bool) {
         if let Some(known) = self.instances.get_mut(name) {
             (known.is_gone, known.has_ended) = (is_gone, is_gone && has_ended);
         }
     }
 
-    /// What an instance said last; None before it was heard.
+    /// The last report of an instance; None before the first.
     pub fn report(&self, name: &InstanceName) -> Option<&Observed> {
         self.instances.get(name)?.report.as_ref()
     }
 
-    /// How long an instance has been silent; `u64::MAX` when nothing listens at its address.
+    /// Milliseconds since an instance last responded; `u64::MAX` if nothing listens at its address.
     pub fn silent_ms(&self, name: &InstanceName, now: u64) -> u64 {
         self.instances.get(name).map_or(0, |known| known.silent_ms(now))
     }
 
-    /// A step is carried out, which is not planned again before this time.
+    /// Marks a step as running, so that it is not planned again before `until`.
     pub fn begin(&mut self, key: String, until: u64) {
         self.busy.insert(key, until);
     }
 
-    /// A step has ended; one that failed rests.
+    /// Marks a step as finished. A failed step backs off.
     pub fn ended(&mut self, key: &str, is_done: bool, now: u64) {
         if let Some(until) = self.busy.get_mut(key) {
             *until = if is_done { now } else { now + REST };
         }
     }
 
-    /// Masters have told of their rows.
+    /// Records the bucket sizes that masters reported.
     pub fn surveyed(
         &mut self,
         state: &State,
         occasion: Occasion,
-        answers: impl IntoIterator<Item = (ReplicasetName, Census)>,
+        reports: impl IntoIterator<Item = (ReplicasetName, Census)>,
     ) {
-        Arc::make_mut(&mut self.survey).take(state, occasion, answers);
+        Arc::make_mut(&mut self.survey).take(state, occasion, reports);
         self.idle = None;
     }
 
@@ -196,7 +197,7 @@ impl Leader {
         &self.survey
     }
 
-    /// As the function `plan`, but that tiers are weighed only when something has changed, and once a second.
+    /// Like the function `plan`, but runs the costly placement rules only after a change, or once a second.
     pub fn plan(&mut self, view: &View<'_>) -> Option<Action> {
         let occasion = Some((view.state.version, view.busy.len(), self.looked / (1_000 * MS)));
         let action = first_step(view, rules::URGENT)
@@ -205,15 +206,16 @@ impl Leader {
         action
     }
 
-    /// What to plan on.
+    /// Builds the view for planning.
     pub fn look<'s>(&mut self, state: &'s State, raft: Raft, now: u64) -> View<'s> {
         self.excuse_stop(now);
         let pending = state.schema.pending.as_ref().map(|pending| pending.id);
         if self.pending_since.map(|(id, _)| id) != pending {
             self.pending_since = pending.map(|id| (id, now));
         }
-        let is_unbraked = state.settings.boolean(Setting::Balance) && state.settings.count(Setting::MoveMibPerS) == 0;
-        self.moves_since.retain(|id, _| is_unbraked && state.placement.moves.contains_key(id));
+        let is_unthrottled =
+            state.settings.boolean(Setting::Balance) && state.settings.count(Setting::MoveMibPerS) == 0;
+        self.moves_since.retain(|id, _| is_unthrottled && state.placement.moves.contains_key(id));
         for id in state.placement.moves.keys() {
             self.moves_since.entry(*id).or_insert(now);
         }
@@ -242,15 +244,15 @@ impl Leader {
         }
     }
 
-    /// While this process stood still, or its machine was suspended, it heard nothing and did nothing: that is not the
-    /// others' silence, nor does it count for what takes its time.
+    /// Discounts the time for which this process was paused or its machine suspended. That time counts neither as
+    /// silence of other instances nor towards the timeouts of moves and schema changes.
     fn excuse_stop(&mut self, now: u64) {
         let passed = now.saturating_sub(std::mem::replace(&mut self.looked, now));
         if passed > 2 * self.looks_every {
-            let excuse = |since: &mut u64| *since = now.min(*since + passed);
-            self.instances.values_mut().for_each(|known| excuse(&mut known.heard));
-            self.moves_since.values_mut().for_each(excuse);
-            self.pending_since.iter_mut().for_each(|(_, since)| excuse(since));
+            let shift = |since: &mut u64| *since = now.min(*since + passed);
+            self.instances.values_mut().for_each(|known| shift(&mut known.heard));
+            self.moves_since.values_mut().for_each(shift);
+            self.pending_since.iter_mut().for_each(|(_, since)| shift(since));
         }
     }
 }
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_while_the_leader_stood_still_is_not_the_others() {
+    fn a_pause_of_the_leader_does_not_count_as_silence_of_others() {
         let mut leader = leader();
         assert_eq!(look(&mut leader, LOOK).silent_ms, 50);
         assert_eq!(look(&mut leader, LOOK + 900 * MS).silent_ms, 50);
@@ -298,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_is_silent_for_ever_and_has_a_lease_until_its_process_has_ended() {
+    fn an_instance_with_a_closed_port_is_offline_but_keeps_its_lease_until_it_exits() {
         let mut leader = leader();
         leader.missed(&"i2".into(), true, false);
         let observed = look(&mut leader, MS);
@@ -310,17 +312,20 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_know_its_part_gets_no_lease() {
+    fn an_instance_with_an_outdated_catalog_gets_no_lease() {
         let mut leader = leader();
         let name: InstanceName = "i2".into();
         assert!(leader.heard(&name, Observed::default(), Some(7), &Topology::default(), MS));
-        assert!(!leader.heard(&name, Observed::default(), Some(8), &Topology::default(), MS), "no news");
+        assert!(
+            !leader.heard(&name, Observed::default(), Some(8), &Topology::default(), MS),
+            "the report is unchanged"
+        );
         leader.confirmed(2 * MS);
         assert_eq!(leader.stamp(&name), 0);
     }
 
     #[test]
-    fn a_step_that_failed_rests() {
+    fn a_failed_step_backs_off() {
         let mut leader = leader();
         let state = State::default();
         let is_busy = |leader: &mut Leader, now| leader.look(&state, Raft::default(), now).busy.contains("step");

@@ -1,9 +1,9 @@
-//! The governor crate: what to do next for the cluster.
+//! The governor crate: decides the next step that repairs or balances the cluster.
 //!
-//! The catalog and what the leader has observed come in; one action goes out, or none when all is well. The governor
-//! keeps nothing but what a leader has noted (`leader`): it looks at what is wanted and at what is, and picks the most urgent step between them. So it can stop
-//! at any moment, on any leader, and the next one goes on. An action carries the catalog version that it was planned on,
-//! and every proposal a guard, so that a step that came too late is refused.
+//! The input is the catalog and the leader's observations; the output is one action, or none if all is well. The
+//! governor compares the desired state with the actual one and picks the most urgent step. It keeps nothing but the
+//! observations (`leader`), so a leader can stop at any time and the next one continues. An action carries the catalog
+//! version that it was planned on, and every proposal has a guard, so that a stale step is refused.
 
 pub mod action;
 mod arrangement;
@@ -19,7 +19,7 @@ pub use balance::fill_limit;
 pub use leader::Leader;
 pub use view::{Fenced, Follows, InStep, Observed, Raft, SchemaReport, View};
 
-/// The most urgent step that is not `busy`.
+/// Returns the most urgent step that is not `busy`.
 pub fn plan(view: &View<'_>) -> Option<Action> {
     first_step(view, rules::URGENT).or_else(|| first_step(view, rules::PLACING))
 }

@@ -1,4 +1,4 @@
-//! What operators are told: every wish that is not fulfilled, with its reason, and the moves that are to come.
+//! The placement plan shown to operators: all pending work with its reasons, and the expected moves.
 
 use crate::View;
 use crate::arrangement::{Arrangement, Group};
@@ -14,19 +14,19 @@ use sharding::fullness::{BEGIN, Scales};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// A wish that is not fulfilled yet.
+/// One item of pending work, with its reason and progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Work {
     pub name: String,
     pub why: String,
-    /// Whether it can not go on as things are.
+    /// Whether it is blocked.
     pub waits: bool,
     pub bytes_done: u64,
     pub bytes_total: u64,
     pub ends_in_s: Option<u64>,
 }
 
-/// Rows that are to go from a replicaset to another, or to a new member.
+/// Rows that will be copied from one replicaset to another, or to a new member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shipment {
     pub from: String,
@@ -40,15 +40,15 @@ pub struct Shipment {
 pub struct Outlook {
     pub work: Vec<Work>,
     pub moves: Vec<Shipment>,
-    /// For each tier in which nothing is to move, why.
+    /// The reason for each tier in which nothing will move.
     pub reasons: Vec<String>,
-    /// Bytes of replicasets that have to be emptied, for which the others have no room.
+    /// For each draining replicaset, the bytes for which the others have no capacity.
     pub overflow: BTreeMap<ReplicasetName, u64>,
     /// Bytes of the buckets that each replicaset owns.
     pub bytes: BTreeMap<ReplicasetName, u64>,
 }
 
-/// Why something is done, or why it has to wait.
+/// `Ok`: the reason for work in progress. `Err`: the reason why it is blocked.
 pub(crate) type Why = Result<String, String>;
 
 fn list(items: impl IntoIterator<Item = impl Display>) -> String {
@@ -57,32 +57,32 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 
 impl Outlook {
     pub fn of(view: &View<'_>) -> Self {
-        let mut outlook = Self::default();
-        view.state.placement.relocation.iter().for_each(|relocation| outlook.relocation(view, relocation));
+        let mut plan = Self::default();
+        view.state.placement.relocation.iter().for_each(|relocation| plan.relocation(view, relocation));
         for tier in view.state.topology.tiers.values() {
             let balance = Balance::of(view, tier);
             if tier.is_dropped {
                 let why = match balance {
                     Some(_) => Err("tasks are left in it, see _pico_task".into()),
-                    None => Ok("its instances leave".into()),
+                    None => Ok("its instances are leaving".into()),
                 };
-                outlook.wish(format!("drop tier {}", tier.name), 0, why);
+                plan.wish(format!("drop tier {}", tier.name), 0, why);
                 continue;
             }
-            let obstacle = balance.as_ref().and_then(|balance| outlook.balance(view, tier, balance));
+            let obstacle = balance.as_ref().and_then(|balance| plan.balance(view, tier, balance));
             for leaver in view.state.topology.instances_of(&tier.name).filter(|instance| instance.expelling) {
-                outlook.expulsion(view, leaver, balance.as_ref(), obstacle.as_ref());
+                plan.expulsion(view, leaver, balance.as_ref(), obstacle.as_ref());
             }
-            outlook.members(view, tier, balance.as_ref());
+            plan.members(view, tier, balance.as_ref());
         }
-        for (replicaset, master, heir) in seating::wanted(view) {
-            outlook.wish(
+        for (replicaset, master, successor) in seating::wanted(view) {
+            plan.wish(
                 format!("master of {}", replicaset.name),
                 0,
-                Ok(format!("{} stands better than {}", heir.name, master.name)),
+                Ok(format!("{} is better placed than {}", successor.name, master.name)),
             );
         }
-        outlook
+        plan
     }
 
     fn wish(&mut self, name: String, bytes_total: u64, why: Why) {
@@ -93,7 +93,7 @@ impl Outlook {
     fn relocation(&mut self, view: &View<'_>, relocation: &Relocation) {
         let (state, statement) = (view.state, &relocation.statement);
         let sending =
-            view.survey.masters.values().filter_map(|census| census.sending).filter(|(id, ..)| *id == relocation.id);
+            view.survey.masters.values().filter_map(|report| report.sending).filter(|(id, ..)| *id == relocation.id);
         let (sent, expected) = sending.fold((0, 0), |(sent, expected), its| (sent + its.1, expected + its.2));
         let (obstacle, why) = match relocation.phase {
             Phase::Copying | Phase::Sealing => {
@@ -119,7 +119,7 @@ impl Outlook {
         self.work.iter_mut().last().into_iter().for_each(|work| work.bytes_done = sent);
     }
 
-    /// Returns what keeps the tier's buckets from moving.
+    /// Adds the tier's balancing work; returns the obstacle that keeps its buckets from moving, if any.
     fn balance(&mut self, view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<String> {
         self.bytes.extend(balance.replicasets.iter().map(|of| (of.name.clone(), balance.bytes_at(&of.name))));
         let (routes, after) = balance.forecast();
@@ -133,7 +133,7 @@ impl Outlook {
         let is_stuck = |at: &usize| after.holders[*at].weight == 0.0 && after.bytes[*at] > 0;
         let stuck: Vec<usize> = balance.parties().filter(is_stuck).collect();
         let lack = lack(tier, &after, !stuck.is_empty());
-        // Buckets that move or are not at hand are stuck only for now: then the sums tell.
+        // Buckets that are moving or unavailable are only temporarily stuck, so in that case use the totals.
         let is_exact = balance.moves.is_empty() && balance.parties().all(|at| after.holders[at].is_able);
         let excess = |at: usize| if is_exact { after.bytes[at] } else { after.bytes[at].min(after.shortfall()) };
         let overflowing = stuck.iter().filter(|at| excess(**at) > 0);
@@ -147,7 +147,7 @@ impl Outlook {
             _ => lack.clone().map(Err).or_else(|| lump(balance).map(Err)),
         };
         match why {
-            // The relocation's own line says it.
+            // The relocation's own entry already reports this.
             Some(Err(_))
                 if stuck.is_empty()
                     && view.state.placement.relocation.as_ref().is_some_and(|one| one.involves(&tier.name)) => {}
@@ -185,13 +185,13 @@ impl Outlook {
             |name: &&model::InstanceName| state.topology.instances.get(*name).is_some_and(Instance::stays);
         let is_covered =
             state.topology.replicasets.get(home).is_some_and(|of| of.in_sync.iter().any(|name| others_in_sync(&name)));
-        let handing_over = || Ok("others take over from it".into());
+        let handing_over = || Ok("other instances are taking over its duties".into());
         let (bytes, why) = match state.placement.holds_rows(home) {
             true if state.topology.is_draining(home) => {
                 let bytes = balance.map_or(0, |balance| balance.bytes_at(home));
                 (bytes, obstacle.cloned().map_or_else(|| Ok(format!("the rows of {home} go to the others")), Err))
             }
-            true if !is_covered => (0, Err(format!("nobody who stays in {home} is in sync"))),
+            true if !is_covered => (0, Err(format!("no remaining member of {home} is in sync"))),
             true => (0, expulsion::succession(view, leaver).unwrap_or_else(handing_over)),
             false => (0, handing_over()),
         };
@@ -211,7 +211,7 @@ impl Outlook {
             self.wish(format!("spread {}", tier.name), 0, Err(why));
         }
         let is_at_rest = arrangement.is_at_rest();
-        let (wishes, mut spares) = (self.work.len(), arrangement.spares().count());
+        let (work_before, mut spares) = (self.work.len(), arrangement.spares().count());
         for group in arrangement.groups.iter().filter(|group| group.has_rows) {
             let name = &group.replicaset.name;
             if let Some(master) = view.live_master(name).filter(|master| view.lacks_memory(master)) {
@@ -253,7 +253,7 @@ impl Outlook {
                 self.wish(format!("master of {name}"), 0, Err(why));
             }
         }
-        if self.work[wishes..].iter().all(|work| work.waits)
+        if self.work[work_before..].iter().all(|work| work.waits)
             && let Some(why) = forming(view, &arrangement)
         {
             self.wish(format!("arrange {}", tier.name), 0, why);
@@ -261,7 +261,7 @@ impl Outlook {
     }
 }
 
-/// A name in `apart` that no instance of the tier has, while some have one like it.
+/// Finds a name in `apart` that no instance of the tier has, but that resembles one in use.
 fn misspelt_domain(view: &View<'_>, tier: &Tier) -> Option<String> {
     let known = || view.state.topology.instances_of(&tier.name).flat_map(|one| one.failure_domain.keys());
     tier.policy.apart.iter().filter(|name| !known().any(|known| known == *name)).find_map(|name| {
@@ -270,16 +270,16 @@ fn misspelt_domain(view: &View<'_>, tier: &Tier) -> Option<String> {
     })
 }
 
-/// What instances without rows are doing.
+/// Describes the progress of instances that are joining replicasets without rows.
 fn forming(view: &View<'_>, arrangement: &Arrangement<'_>) -> Option<Why> {
     let joining = || Ok("instances without rows are joining replicasets".into());
     let unfinished = arrangement.groups.iter().filter(|group| !group.has_rows).find_map(|group| {
-        let newcomer = group.crew.iter().find(|one| one.state != InstanceState::Offline && !group.is_in_sync(one))?;
+        let joiner = group.crew.iter().find(|one| one.state != InstanceState::Offline && !group.is_in_sync(one))?;
         let members = view.state.topology.members(&group.replicaset.name);
         let donor = members.min_by_key(|one| (group.replicaset.master.as_ref() != Some(&one.name), one.raft_id))?;
         Some(match view.answers(donor) {
-            Some(false) if donor.name != newcomer.name => {
-                Err(format!("{} joins {}, which does not answer; start or expel that one", newcomer.name, donor.name))
+            Some(false) if donor.name != joiner.name => {
+                Err(format!("{} joins {}, which does not answer; start or expel that one", joiner.name, donor.name))
             }
             _ => joining(),
         })
@@ -298,7 +298,7 @@ fn catching_up(view: &View<'_>, member: &Instance) -> Why {
         _ if view.is_full(member) => Err(format!("the disk of {name} is full")),
         _ if view.lacks_memory(member) => Err(format!("{name} has no memory for the rows of its master")),
         _ if is_silent && view.has_lapsed(member) => Err(format!("{name} does not answer; start or expel it")),
-        // It does not listen before it has read its copy.
+        // It does not listen until it has loaded its copy.
         _ if is_silent => Ok(format!("{name} does not answer yet: it is copying its master's rows, or has stopped")),
         _ => Ok(format!("{name} is catching up")),
     }
@@ -317,7 +317,7 @@ fn copies<'a>(view: &View<'_>, arrangement: &Arrangement<'a>, group: &Group<'a>,
             catching_up(view, member).map(|why| format!("{has}; {why}")).map_err(|why| format!("{has}, and {why}"))
         }
         None if in_sync == arrangement.factor => return None,
-        None if in_sync > arrangement.factor => Ok(format!("{has}; one is set free")),
+        None if in_sync > arrangement.factor => Ok(format!("{has}; a surplus member is released")),
         None if in_sync == 0 => Err(format!("{has}; start a member, or see `picodata recover`")),
         None if arrangement.recruit(group).is_some() => Ok(format!("{has}; a spare joins")),
         None => Err(format!("{has}, and tier \"{}\" has no spare that fits; start an instance there", tier.name)),
@@ -352,11 +352,11 @@ fn obstacle(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<Strin
         .or_else(|| relocation.map(|relocation| format!("{} comes first", relocation.statement)))
         .or_else(|| unmeasured.map(|at| format!("the buckets of {} are being measured", name(at))))
         .or_else(|| pause(view))
-        .or_else(|| state.holds_moves_back().then(|| "a schema change goes through the rows of a table".into()))
+        .or_else(|| state.holds_moves_back().then(|| "a schema change is scanning a table".into()))
         .or_else(|| balance.is_in_flux().then(|| "the sizes are changing fast".into()))
 }
 
-/// What the tier needs for rows to go anywhere.
+/// Explains why no replicaset of the tier can take more rows, if that is so.
 fn lack(tier: &Tier, after: &Scales, has_rows_left: bool) -> Option<String> {
     let is_full = |at: usize| {
         let offered = after.pieces.iter().filter(|piece| piece.owner != at && piece.memory > 0);
@@ -390,7 +390,7 @@ fn cause(balance: &Balance<'_>) -> String {
     emptied.or(new).or(fuller).unwrap_or_else(|| "the last moves are under way".into())
 }
 
-/// Why a tier stays uneven by more than a MiB.
+/// Explains why a tier stays unbalanced by more than a MiB.
 fn lump(balance: &Balance<'_>) -> Option<String> {
     let scales = &balance.scales;
     let (at, by) =
@@ -411,23 +411,23 @@ fn named(buckets: sharding::BucketRange) -> String {
     if buckets.count() == 1 { format!("bucket {}", buckets.first) } else { format!("the range of buckets {buckets}") }
 }
 
-/// How far each piece of work has come under this leader.
+/// Tracks the progress of each item of pending work under this leader.
 #[derive(Debug, Default)]
 pub struct Pace {
     courses: BTreeMap<String, Course>,
-    /// Bytes a second of the latest work that took long enough to tell.
+    /// The rate of the latest work that ran long enough to measure.
     pub bytes_per_s: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Course {
     total: u64,
-    /// When it last began to go on, in milliseconds, and what was done by then.
+    /// The time in milliseconds at which it last resumed, and the bytes done by then.
     began: (u64, u64),
 }
 
 impl Pace {
-    /// Fills in what is done of work that only says what is left, and when each ends.
+    /// Fills in the bytes done, for work that only reports the bytes left, and the estimated time to finish.
     pub fn follow(&mut self, all: &mut [Work], now_ms: u64) {
         self.courses.retain(|name, _| all.iter().any(|work| work.name == *name));
         for work in all {

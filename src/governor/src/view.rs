@@ -1,6 +1,7 @@
-//! What the governor plans on: the catalog, and what this leader has observed since it began to lead.
+//! The input of the governor's rules: the catalog, and this leader's observations since its election.
 //!
-//! What is not known is None or absent, and the rules do nothing about it: the module asks, and the next plan knows.
+//! Unknown facts are None or absent, and the rules do not act on them. The module polls instances, so a later plan has
+//! them.
 
 use crate::survey::Survey;
 use catalog::{Instance, InstanceState, MoveId, SchemaId, Setting, State};
@@ -9,7 +10,7 @@ use replication::Kept;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An instance that copies its first rows answers nobody: it has this many times `replace_after_s`.
+/// Multiplies `replace_after_s` for a joining instance, which does not respond while it copies its initial data.
 const JOINING_PATIENCE: u64 = 6;
 
 /// Everything that a plan depends on.
@@ -17,13 +18,13 @@ const JOINING_PATIENCE: u64 = 6;
 pub struct View<'a> {
     pub state: &'a State,
     pub raft: Raft,
-    /// What is known of each instance; absent while nothing is.
+    /// The observations of each instance; absent if there are none yet.
     pub instances: BTreeMap<InstanceName, Observed>,
-    /// Milliseconds that this leader has seen the pending schema change pending.
+    /// Milliseconds since this leader first saw the pending schema change.
     pub pending_ms: u64,
-    /// Milliseconds that this leader has seen each move under way at full speed.
+    /// Milliseconds for which this leader has seen each move run unthrottled.
     pub moves_ms: BTreeMap<MoveId, u64>,
-    /// Keys of steps that are being carried out, or failed so lately that they should rest.
+    /// Keys of steps that are running, or are backing off after a failure.
     pub busy: BTreeSet<String>,
     pub survey: Arc<Survey>,
     /// Milliseconds for which this leader has seen no instance or replicaset of each tier change.
@@ -36,43 +37,42 @@ pub struct Raft {
     pub leader: RaftId,
     pub voters: BTreeSet<RaftId>,
     pub learners: BTreeSet<RaftId>,
-    /// A change of the membership is under way.
+    /// Whether a membership change is in progress (joint consensus).
     pub is_joint: bool,
 }
 
-/// What one instance has reported.
+/// The last report of an instance, with the leader's timing of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// The incarnation that reported this; None until this leader has heard from it. Reports of another incarnation
-    /// than the catalog's count as none.
+    /// The incarnation that sent the report; None until this leader has one. Reports from an incarnation other than the
+    /// catalog's are ignored.
     pub incarnation: Option<u64>,
-    /// Milliseconds since it last answered, or since this leader began to lead.
+    /// Milliseconds since its last response, or since this leader's election. `u64::MAX` if its port is closed.
     pub silent_ms: u64,
-    /// The same, but that a closed port does not count as endless silence.
+    /// Like `silent_ms`, but the real time even if its port is closed.
     pub absent_ms: u64,
-    /// Its `memtx_memory`; older builds do not say it.
+    /// Its `memtx_memory`; older builds do not report it.
     pub memory_bytes: Option<u64>,
-    /// Milliseconds until it is certain that the instance has no lease as a master, if it does not answer again.
+    /// Milliseconds until the instance's master lease has certainly expired, unless it responds again.
     pub lease_left_ms: u64,
-    /// The catalog version of the instance's part in the cluster (`Topology::part_version`) that it had applied when it
-    /// said the rest. What it said about an older one says nothing about now.
+    /// The `Topology::assignment_version` that the instance had applied when it reported. A report for an older version
+    /// says nothing about the present.
     pub seen: u64,
-    /// Whether the instance has all of its data, its own record in the catalog applied, and as a replica follows its
-    /// master.
+    /// Whether the instance has all its data, has applied its own catalog record and, as a replica, follows its master.
     pub ready: bool,
     /// Whether the instance has diverged: it has rows that a change of master did not keep.
     pub stray: bool,
     /// Whether the instance's disk is full: its log has taken no write for a second or longer.
     pub full: bool,
-    /// Whether the instance has no memory for writes as a master, or for its master's rows.
+    /// Whether the instance is out of memory for writes as a master, or for its master's rows as a replica.
     pub lacks_memory: bool,
-    /// As a master: how many of its buckets are not in its data, which was restored from a backup.
+    /// As a master: the number of its buckets that are missing from its data after a restore from a backup.
     pub missing_buckets: u32,
     /// The newest format that the instance's build reads.
     pub reads: Format,
-    /// The members that the instance's replication is set up with.
+    /// The instance's replication configuration.
     pub follows: Option<Follows>,
-    /// How far the instance is with the pending schema change.
+    /// The instance's progress with the pending schema change.
     pub schema: Option<SchemaReport>,
     /// Set when the instance has stopped following the master before this term.
     pub fenced: Option<Fenced>,
@@ -85,27 +85,27 @@ pub struct Observed {
 /// The master that an instance follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Follows {
-    /// The term whose master that is. Before it followed one for it, the instance made sure that it has not diverged.
+    /// The master's term. The instance checked that it has not diverged before it began to follow in this term.
     pub term: u64,
     /// Addresses of the instances that it follows.
     pub peers: BTreeSet<String>,
 }
 
-/// Replicas that have everything their master ever acknowledged, and without which it acknowledges nothing any more.
+/// Replicas that have every write their master ever acknowledged, and that it now waits for on every write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InStep {
     /// The master's term.
     pub term: u64,
-    /// The version of each one's record when the master said so. A member with another version now may have been away
-    /// since.
+    /// The version of each member's record at the time of the report. If it has changed, the member may have been
+    /// offline since.
     pub members: BTreeMap<InstanceName, u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaReport {
     pub id: SchemaId,
-    /// Why the change can not be done at this instance, such as a duplicate under a new unique index; None when it is
-    /// done.
+    /// The reason why the change failed on this instance, such as a duplicate key in a new unique index; None on
+    /// success.
     pub error: Option<String>,
 }
 
@@ -113,18 +113,17 @@ pub struct SchemaReport {
 pub struct Fenced {
     /// The master term that begins with this fence.
     pub term: u64,
-    /// The rows that the instance has, and goes on with if it becomes master.
+    /// The rows that the instance has, and would start with as master.
     pub kept: Kept,
 }
 
 impl View<'_> {
-    /// The reports of the instance's present incarnation.
+    /// The report of the instance's current incarnation.
     pub fn observed(&self, instance: &Instance) -> Option<&Observed> {
         self.instances.get(&instance.name).filter(|observed| observed.incarnation == Some(instance.incarnation))
     }
 
-    /// Whether the instance answers, in its present incarnation; None while that is not known: a new leader has heard
-    /// none yet.
+    /// Whether the instance's current incarnation responds; None if unknown, as just after an election.
     pub fn answers(&self, instance: &Instance) -> Option<bool> {
         let observed = self.instances.get(&instance.name)?;
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
@@ -134,40 +133,40 @@ impl View<'_> {
         observed.incarnation.map(|incarnation| incarnation == instance.incarnation)
     }
 
-    /// The reports of the instance's present incarnation, when they are about its present part in the cluster.
+    /// The report of the instance's current incarnation, if it reflects the latest records of the instance and its
+    /// replicaset.
     pub fn current(&self, instance: &Instance) -> Option<&Observed> {
         let part_version = self.state.topology.part_version(instance);
         self.observed(instance).filter(|observed| observed.seen == part_version)
     }
 
-    /// Whether the instance is to discard its rows: it was set free, or has some that a change of master did not keep.
+    /// Whether the instance must discard its rows, because it is being transferred or has diverged.
     pub fn is_stray(&self, instance: &Instance) -> bool {
         instance.transfer.is_some() || self.observed(instance).is_some_and(|observed| observed.stray)
     }
 
-    /// Whether the instance's disk is known to be full: it can be no master of use, and acknowledges nothing.
+    /// Whether the instance's disk is known to be full, so that it can neither be master nor acknowledge writes.
     pub fn is_full(&self, instance: &Instance) -> bool {
         self.observed(instance).is_some_and(|observed| observed.full)
     }
 
-    /// Whether the instance may still serve as a master that does not know of a change of master: it has not said that it
-    /// knows, and its lease may hold.
+    /// Whether a deposed master may still be serving: it has not confirmed the change, and its lease may be valid.
     pub fn may_serve(&self, instance: &Instance) -> bool {
         let knows = self.current(instance).is_some();
         !knows && self.instances.get(&instance.name).is_none_or(|observed| observed.lease_left_ms > 0)
     }
 
-    /// Whether the instance was heard so lately that it does not seem to be on its way to be offline.
+    /// Whether the instance responded within half of `offline_after_ms`, and so is not about to go offline.
     pub fn is_heard(&self, instance: &Instance) -> bool {
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
         self.observed(instance).is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
     }
 
-    /// Whether the instance has been away for so long that others may take its place.
+    /// Whether the instance has been absent long enough to be replaced.
     pub fn has_lapsed(&self, instance: &Instance) -> bool {
         let after_ms = self.state.settings.count(Setting::ReplaceAfterS) as u64 * 1000;
-        let patience = if instance.state == InstanceState::Joining { JOINING_PATIENCE } else { 1 };
-        !instance.is_online() && after_ms > 0 && self.absent_ms(instance) >= after_ms * patience
+        let factor = if instance.state == InstanceState::Joining { JOINING_PATIENCE } else { 1 };
+        !instance.is_online() && after_ms > 0 && self.absent_ms(instance) >= after_ms * factor
     }
 
     pub fn absent_ms(&self, instance: &Instance) -> u64 {
@@ -178,12 +177,12 @@ impl View<'_> {
         self.calm_ms.get(tier).copied().unwrap_or(0)
     }
 
-    /// Whether the instance can be asked to do something now.
+    /// Whether the instance is known to respond, so that steps can be sent to it.
     pub fn can_ask(&self, instance: &Instance) -> bool {
         self.answers(instance) == Some(true)
     }
 
-    /// How many buckets a replicaset owns whose rows its master lacks.
+    /// The number of buckets that a replicaset owns but whose rows its master lacks.
     pub fn missing_buckets(&self, replicaset: &ReplicasetName) -> u32 {
         self.live_master(replicaset).and_then(|master| self.observed(master)).map_or(0, |its| its.missing_buckets)
     }

@@ -1,4 +1,4 @@
-//! Instances that come in any order end as well arranged as the best of all arrangements.
+//! Instances end up optimally spread over zones, whatever the order in which they join.
 
 mod world;
 
@@ -7,12 +7,12 @@ use world::World;
 const INSTANCES_MAX: usize = 8;
 const ZONES: usize = 4;
 
-/// Pairs of members in one zone.
+/// Counts the pairs of members that share a zone.
 fn clashes<T: PartialEq>(zones: &[T]) -> usize {
     (0..zones.len()).map(|at| zones[..at].iter().filter(|zone| **zone == zones[at]).count()).sum()
 }
 
-/// The fewest clashes of as many complete replicasets as there can be, by trying all.
+/// Finds by brute force the fewest such pairs among the largest possible number of complete replicasets.
 fn best(zones: &[usize], factor: usize) -> usize {
     let with = |chosen: u32| {
         let part = |bit| (0..zones.len()).filter(|at| chosen >> at & 1 == bit).map(|at| zones[at]).collect::<Vec<_>>();
@@ -30,7 +30,7 @@ fn assert_best(world: &World, zones: &[usize], factor: usize) {
     assert_eq!(found, (zones.len() / factor, best(zones, factor)), "{zones:?} with {factor} copies: {homes:?}");
 }
 
-/// Tries all that may come next, but for the names of zones. `is_slow`: the cluster comes to rest after each.
+/// Tries every zone for the next instance, up to renaming of zones. `is_slow`: the cluster converges after each join.
 fn go_on(world: &World, zones: &[usize], factor: usize, is_slow: bool) {
     let mut rested = world.clone();
     rested.rebalance(&mut String::new()).unwrap_or_else(|error| panic!("{zones:?} with {factor} copies: {error}"));
@@ -43,11 +43,11 @@ fn go_on(world: &World, zones: &[usize], factor: usize, is_slow: bool) {
 }
 
 #[test]
-fn one_after_the_other() {
+fn instances_that_join_one_by_one_are_placed_optimally() {
     (2..=4).for_each(|factor| go_on(&World::founded("0", factor, 12).unwrap(), &[0], factor as usize, true));
 }
 
 #[test]
-fn all_at_once() {
+fn instances_that_join_together_are_placed_optimally() {
     (2..=4).for_each(|factor| go_on(&World::founded("0", factor, 12).unwrap(), &[0], factor as usize, false));
 }

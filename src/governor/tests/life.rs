@@ -1,5 +1,5 @@
-//! Any life of a cluster: whatever happens to it, the governor comes to rest, proposes nothing that the catalog refuses,
-//! and leaves things as they should be.
+//! After any random sequence of events the governor converges, proposes nothing that the catalog refuses, and leaves
+//! the cluster healthy.
 
 mod world;
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use world::World;
 
-/// Carries out one random event.
+/// Applies one random event.
 fn happen(world: &mut World, [kind, a, b, c]: [u8; 4]) {
     let names: Vec<String> = world.state.topology.instances.keys().map(ToString::to_string).collect();
     let name = names[usize::from(a) % names.len()].clone();
@@ -41,7 +41,7 @@ fn happen(world: &mut World, [kind, a, b, c]: [u8; 4]) {
     world.pass(2000);
 }
 
-/// What holds when the governor has come to rest.
+/// Checks the invariants that hold once the governor has converged.
 fn assert_in_order(world: &World, log: &str) {
     let topology = &world.state.topology;
     for replicaset in topology.replicasets.values() {
@@ -75,7 +75,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_governor_comes_to_rest(factor in 1u32..4, events in proptest::collection::vec(any::<[u8; 4]>(), 1..40)) {
+    fn the_governor_converges_after_any_events(factor in 1u32..4, events in proptest::collection::vec(any::<[u8; 4]>(), 1..40)) {
         let mut world = World::default();
         world.bootstrap("i1", "", factor).unwrap();
         // Without this setting a move of few buckets at a time takes many steps.

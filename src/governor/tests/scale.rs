@@ -15,7 +15,7 @@ fn dice() -> impl FnMut(u64) -> u64 {
     move |below| rng.next_u64() % below
 }
 
-/// A cluster at rest, whose instances stand in three zones.
+/// A converged cluster with instances in three zones.
 fn cluster(instances: u64, factor: u32, buckets: u32) -> World {
     let mut world = World::founded("1", factor, buckets).unwrap();
     world.ask(world::setting("move_buckets_max", 100_000), &mut String::new()).unwrap();
@@ -35,7 +35,7 @@ fn shares(world: &mut World) -> Vec<(f64, f64)> {
 }
 
 #[test]
-fn random_clusters_come_to_rest_and_move_little_more_than_they_must() {
+fn random_clusters_converge_and_move_little_more_than_they_must() {
     let (mut dice, mut worst, mut sums) = (dice(), 0f64, (0.0, 0.0));
     let sizes: Vec<World> = (2..=8).map(|replicasets| cluster(replicasets, 1, 600)).collect();
     for case in 0..10_000 {
@@ -69,7 +69,7 @@ fn random_clusters_come_to_rest_and_move_little_more_than_they_must() {
     println!("bytes moved against those above the shares: {:.3} in all, {worst:.3} at worst", sums.0 / sums.1);
 }
 
-/// Comes to rest; returns how long the slowest plan took.
+/// Runs until convergence; returns the duration of the slowest plan.
 fn slowest_plan(world: &mut World) -> Duration {
     let mut slowest = Duration::ZERO;
     for _ in 0..10_000 {
@@ -107,7 +107,7 @@ fn a_million_buckets_after_ten_thousand_moves_have_a_small_map() {
 }
 
 #[test]
-fn a_hundred_instances_go_on_without_a_replicaset() {
+fn a_cluster_of_a_hundred_instances_recovers_from_the_loss_of_a_replicaset() {
     let mut world = cluster(100, 2, 3_000);
     world.rows.extend((1..=3_000).map(|bucket| (bucket, (1 << 20, 0))));
     world.take_survey();

@@ -1,6 +1,6 @@
-//! Scenes of a cluster's life: what the governor does about them, step by step.
+//! Golden scripts that show the governor's steps in typical scenarios.
 //!
-//! The world around it is the plainest that can be: it does what it is told, at once, and moves take no time.
+//! The cluster is a minimal model: it executes every step at once, and moves take no time.
 
 mod world;
 
@@ -79,5 +79,5 @@ macro_rules! scripts {
     ($($name:ident)*) => { $(#[test] fn $name() { run(stringify!($name)); })* };
 }
 
-scripts! { start domains master voters schema schema_slow growth expulsion departure no_heir moves restart tiers disk upgrade }
+scripts! { start domains master voters schema schema_slow growth expulsion departure no_successor moves restart tiers disk upgrade }
 scripts! { fullness spares }

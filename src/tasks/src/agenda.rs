@@ -1,12 +1,12 @@
-//! What a master keeps in memory about its tasks: which comes next, when to look at which, and how many there are.
+//! A master's in-memory index of its tasks: which runs next, which timers are due, and how many there are.
 //!
-//! The rows are the truth. Whatever is taken from here is a hint, which is compared with its row before anything is
-//! done; so a hint too many does no harm, and in doubt the agenda is dropped and read again.
+//! The rows are authoritative. Everything taken from the index is a hint that is checked against its row first. So a
+//! stale hint does no harm, and when in doubt the index is dropped and rebuilt.
 //!
 //! ```text
-//! load     rows that were there, bucket by bucket, while others are written
-//! change   a row is written: counts and timers follow at once
-//! offer    all members in sync have it: only now can it be picked
+//! load     existing rows are read bucket by bucket, concurrently with writes
+//! change   a row is written: counts and timers are updated at once
+//! offer    all in-sync members have the row: only now can the task be picked
 //! pick     the next task of the queue whose turn it is
 //! ```
 
@@ -17,13 +17,13 @@ use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 
-/// What one task of a queue with weight 1 costs it in its turn.
+/// Stride scheduling: picking a task advances its queue's `pass` by this, divided by the queue's weight.
 const STRIDE: u64 = 1 << 20;
 
-/// A task that could begin when it was offered.
+/// An entry for a task that was runnable when it was offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Offer {
-    /// The priority in the highest byte, then when it was due; the lowest goes first.
+    /// The priority in the highest byte, then the due time; the lowest goes first.
     rank: u64,
     pub id: Id,
 }
@@ -34,13 +34,14 @@ impl Offer {
         Offer { rank: urgency << 56 | task.at_us.max(task.created_us) as u64, id: task.id() }
     }
 
-    /// Whether the row still is what was offered.
+    /// Whether the entry still matches the task's row.
     pub fn holds_for(self, task: &Task) -> bool {
         task.state == State::Waiting && self == Offer::of(task)
     }
 }
 
-/// The offers for one handler in one queue. A task whose handler is nowhere yet holds up no others.
+/// The runnable tasks of one handler in one queue. Separate lanes keep a task whose handler is not deployed from
+/// blocking others.
 #[derive(Debug)]
 pub struct Lane {
     pub handler: String,
@@ -48,7 +49,7 @@ pub struct Lane {
     offers: BinaryHeap<Reverse<Offer>>,
 }
 
-/// A sum that can lose the share of some buckets.
+/// A total with per-bucket shares, so that buckets can be removed from it.
 #[derive(Debug, Default)]
 struct Tally {
     total: usize,
@@ -74,9 +75,9 @@ struct Backlog {
     lanes: Vec<Lane>,
     waiting: Tally,
     running: BTreeMap<Id, Option<Worker>>,
-    /// Of an ordered queue: all tasks that are not over, by home, arrival and number.
+    /// For an ordered queue: all unfinished tasks, by key hash, arrival time and number.
     order: BTreeSet<(i64, i64, i64)>,
-    /// The queue with the lowest goes next.
+    /// The virtual time for stride scheduling. The queue with the lowest goes next.
     pass: u64,
 }
 
@@ -87,7 +88,7 @@ impl Backlog {
     }
 }
 
-/// Ids by the time at which to look at their rows.
+/// Task ids ordered by the time at which their rows must be checked.
 #[derive(Debug, Default)]
 pub struct Timers(BTreeSet<(i64, Id)>);
 
@@ -104,31 +105,31 @@ impl Timers {
         self.0.len()
     }
 
-    /// Takes up to `count_max` that are due.
+    /// Removes and returns up to `count_max` ids that are due.
     pub fn take(&mut self, now_us: i64, count_max: usize) -> Vec<Id> {
         self.0.extract_if(..=(now_us, Id::MAX), |_| true).take(count_max).map(|(_, id)| id).collect()
     }
 
-    fn note(&mut self, at_us: Option<i64>, id: Id, is_there: bool) {
-        at_us.into_iter().for_each(|at_us| set_member(&mut self.0, (at_us, id), is_there));
+    fn note(&mut self, at_us: Option<i64>, id: Id, is_present: bool) {
+        at_us.into_iter().for_each(|at_us| set_member(&mut self.0, (at_us, id), is_present));
     }
 }
 
-fn set_member<T: Ord>(set: &mut BTreeSet<T>, member: T, is_there: bool) {
-    _ = if is_there { set.insert(member) } else { set.remove(&member) };
+fn set_member<T: Ord>(set: &mut BTreeSet<T>, member: T, is_present: bool) {
+    _ = if is_present { set.insert(member) } else { set.remove(&member) };
 }
 
 fn still_reading() -> Error {
     Error::new(Code::NotReady, "the master is still reading its tasks")
 }
 
-/// What keeps a task from beginning, though it is due.
+/// The reason why a due task cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     Paused,
-    /// As many tasks run as the queue allows.
+    /// The queue's `running_max` is reached.
     Limit,
-    /// An earlier task of its key; it is offered again when it is the first.
+    /// An earlier task with the same key is unfinished. This one is offered again when it is first.
     Earlier(Id),
 }
 
@@ -140,27 +141,28 @@ pub struct Agenda {
     unread: BTreeSet<BucketId>,
     settings: BTreeMap<String, Queue>,
     queues: BTreeMap<String, Backlog>,
-    /// The pass of the last pick: a queue that was idle has saved up nothing.
+    /// The pass of the last pick. An idle queue resumes from here, so it accumulates no credit.
     pass: u64,
     bytes: Tally,
     outgoing_bytes: Tally,
     outbox: Outbox,
     arrived_us: i64,
-    /// The last arrival by the right time, while `arrived_us` is far ahead of it.
+    /// The last arrival time by the corrected clock, while `arrived_us` is far ahead of it.
     corrected_us: i64,
     /// The latest arrival among the rows that were read.
     inherited_us: i64,
-    /// Tasks whose tokens were given out by another master.
+    /// Tasks whose tokens were issued by another master.
     inherited_tokens: BTreeSet<Id>,
     /// The running tasks by their nonces.
     claims: BTreeSet<(i64, Id)>,
-    /// Tasks that become due, expire, run out of time, or are forgotten.
+    /// Timers for tasks that become due, expire, time out or must be deleted.
     pub timers: Timers,
-    /// Follow-ups about which another bucket is to be asked.
+    /// Timers for follow-ups that need a request to another bucket: a delivery, or a check that the outgoing row is
+    /// deleted.
     pub errands: Timers,
-    /// Follow-ups whose outgoing rows are known to be gone.
+    /// Follow-ups whose outgoing rows are known to be deleted.
     pub confirmed: BTreeSet<Id>,
-    /// Tasks that nothing keeps, by their ends.
+    /// Finished tasks that need not be kept, by end time.
     pub history: Timers,
     pub cursors: BTreeSet<Id>,
 }
@@ -170,7 +172,7 @@ impl Agenda {
         Self { bucket_count, ..Self::default() }
     }
 
-    /// Takes over the settings of queues. When another set of them is ordered, everything has to be read again.
+    /// Applies the settings of queues. If the set of ordered queues changes, the index is rebuilt.
     pub fn configure(&mut self, settings: &BTreeMap<String, Queue>) {
         let ordered = |all: &BTreeMap<String, Queue>| -> Vec<String> {
             all.iter().filter(|(_, queue)| queue.ordered).map(|(name, _)| name.clone()).collect()
@@ -184,8 +186,8 @@ impl Agenda {
         }
     }
 
-    /// Forgets the buckets that this master does not write any more, and notes those that are new. Returns whether there
-    /// were any of either.
+    /// Drops the buckets that this master no longer writes, and schedules new ones for loading. Returns whether the set
+    /// changed.
     pub fn own(&mut self, owns: impl Fn(BucketId) -> bool) -> bool {
         let owned = || (1..=self.bucket_count).filter(|bucket| owns(*bucket));
         if self.read.keys().copied().eq(owned()) {
@@ -227,12 +229,12 @@ impl Agenda {
         self.read.contains_key(&id.bucket(self.bucket_count))
     }
 
-    /// Where reading goes on: a bucket, and the id behind which.
+    /// The position at which loading continues: a bucket, and the last id read from it.
     pub fn next_unread(&self) -> Option<(BucketId, Id)> {
         self.unread.first().and_then(|bucket| Some((*bucket, *self.read.get(bucket)?)))
     }
 
-    /// Takes the next row of the bucket that is being read; None at its end.
+    /// Adds the next row of the bucket that is being loaded; None marks its end.
     pub fn load(&mut self, bucket: BucketId, row: Option<&Task>) {
         self.read.insert(bucket, row.map_or(Id::MAX, Task::id));
         let Some(task) = row else {
@@ -246,17 +248,17 @@ impl Agenda {
         }
     }
 
-    /// Goes on reading behind a row that is not this master's.
+    /// Advances the loading position past a row that is not this master's.
     pub fn skip(&mut self, bucket: BucketId, id: Id) {
         self.read.insert(bucket, id);
     }
 
-    /// Whether the row was read; if not, `load` will find it as it is then.
+    /// Whether the row was loaded. If not, `load` will read its latest version.
     fn knows(&self, id: Id) -> bool {
         self.read.get(&id.bucket(self.bucket_count)).is_some_and(|read| id <= *read)
     }
 
-    /// A row was written; None stands for no row.
+    /// Records a write of a row; None means that the row is absent.
     pub fn change(&mut self, old: Option<&Task>, new: Option<&Task>) {
         let Some(task) = old.or(new).filter(|task| self.knows(task.id())) else { return };
         old.inspect(|old| self.note(old, false));
@@ -276,52 +278,53 @@ impl Agenda {
         }
     }
 
-    /// Counts a version of a row in, or out.
-    fn note(&mut self, task: &Task, is_there: bool) {
-        let (id, sign) = (task.id(), if is_there { 1 } else { -1 });
+    /// Adds a version of a row to the counts and timers, or removes it.
+    fn note(&mut self, task: &Task, is_present: bool) {
+        let (id, sign) = (task.id(), if is_present { 1 } else { -1 });
         let bucket = id.bucket(self.bucket_count);
         self.bytes.add(bucket, sign * task.bytes() as isize);
         if task.state == State::Outgoing {
             self.outgoing_bytes.add(bucket, sign * task.bytes() as isize);
             if self.is_ordered(task.queue()) {
-                self.outbox.note(task, is_there);
+                self.outbox.note(task, is_present);
             }
         }
-        self.note_times(task, is_there);
+        self.note_times(task, is_present);
         if !matches!(task.state, State::Waiting | State::Running) {
             return;
         }
         if let Some(nonce) = task.nonce.filter(|_| task.state == State::Running) {
-            set_member(&mut self.claims, (nonce, id), is_there);
+            set_member(&mut self.claims, (nonce, id), is_present);
         }
         let Some(backlog) = self.backlog(task.queue()) else { return };
         match task.state {
             State::Waiting => backlog.waiting.add(bucket, sign),
-            _ if is_there => _ = backlog.running.insert(id, task.holder()),
+            _ if is_present => _ = backlog.running.insert(id, task.holder()),
             _ => _ = backlog.running.remove(&id),
         }
         if backlog.settings.ordered {
-            set_member(&mut backlog.order, (task.home, task.created_us, task.number), is_there);
+            set_member(&mut backlog.order, (task.home, task.created_us, task.number), is_present);
         }
     }
 
-    fn note_times(&mut self, task: &Task, is_there: bool) {
+    fn note_times(&mut self, task: &Task, is_present: bool) {
         let id = task.id();
         match task.state {
             State::Waiting => {
-                self.timers.note((task.at_us > 0).then_some(task.at_us), id, is_there);
-                self.timers.note(task.expiry_us(), id, is_there);
+                self.timers.note((task.at_us > 0).then_some(task.at_us), id, is_present);
+                self.timers.note(task.expiry_us(), id, is_present);
             }
-            State::Running => self.timers.note(Some(task.at_us), id, is_there),
-            State::Outgoing => self.errands.note(Some(0), id, is_there),
-            State::Cursor => set_member(&mut self.cursors, id, is_there),
-            _ if task.link().is_some() => self.errands.note(Some(task.at_us + SECOND), id, is_there),
-            _ if task.kept_until_us().is_some() => self.timers.note(task.kept_until_us(), id, is_there),
-            _ => self.history.note(Some(task.at_us), id, is_there),
+            State::Running => self.timers.note(Some(task.at_us), id, is_present),
+            State::Outgoing => self.errands.note(Some(0), id, is_present),
+            State::Cursor => set_member(&mut self.cursors, id, is_present),
+            _ if task.link().is_some() => self.errands.note(Some(task.at_us + SECOND), id, is_present),
+            _ if task.kept_until_us().is_some() => self.timers.note(task.kept_until_us(), id, is_present),
+            _ => self.history.note(Some(task.at_us), id, is_present),
         }
     }
 
-    /// Sets the timers of a row again that was looked at and left as it is. One that `is_due` is offered instead.
+    /// Restores the timers of a row that was checked and left unchanged. A due task is offered instead and keeps only
+    /// its expiry timer.
     pub fn remind(&mut self, task: &Task, is_due: bool) {
         if is_due { self.timers.note(task.expiry_us(), task.id(), true) } else { self.note_times(task, true) }
     }
@@ -330,8 +333,8 @@ impl Agenda {
         self.settings.get(queue).is_some_and(|settings| settings.ordered)
     }
 
-    /// The follow-ups that are to be delivered after this row, one after the other. None when it has to wait for an
-    /// earlier one: it is due again when it is the first.
+    /// The follow-ups to deliver after this row, in order. None if the row must wait for an earlier one; it becomes due
+    /// again when it is first.
     ///
     /// Errors: `NotReady` while the order is not known.
     pub fn followers(&self, row: &Task, count_max: usize) -> Result<Option<Vec<Id>>> {
@@ -353,7 +356,8 @@ impl Agenda {
         self.queues.get_mut(queue)
     }
 
-    /// The time of arrival for one more task, beside `more` that `change` has not been told of yet.
+    /// Checks the limits for a new task and returns its arrival time. `more` counts admitted tasks not yet passed to
+    /// `change`.
     ///
     /// Errors: `QueueFull`; `NotReady` while the order of its key is not known.
     pub fn admit(&mut self, task: &Task, more: usize, now_us: i64) -> Result<i64> {
@@ -377,12 +381,12 @@ impl Agenda {
         if ordered || self.arrived_us - now_us <= CLOCK_CORRECTION_US {
             return Ok(self.arrived_us);
         }
-        // The clock was far ahead. Only ordered queues have to go on from there.
+        // The clock was far ahead. Only ordered queues must continue from that time.
         self.corrected_us = now_us.max(self.corrected_us + 1);
         Ok(self.corrected_us)
     }
 
-    /// Lets a waiting task be picked that is due and can not be lost any more.
+    /// Makes a due, acknowledged task available to `pick`.
     pub fn offer(&mut self, task: &Task) {
         if !self.knows(task.id()) {
             return;
@@ -395,7 +399,7 @@ impl Agenda {
         }
     }
 
-    /// How many more tasks of a queue may begin. Limits and order are known only when all rows are.
+    /// The number of further tasks of a queue that may start. Limits and order are known only once all rows are loaded.
     fn room(&self, backlog: &Backlog) -> usize {
         match backlog.settings {
             Queue { paused: true, .. } => 0,
@@ -406,7 +410,7 @@ impl Agenda {
         }
     }
 
-    /// How many tasks could be picked, at most, from the lanes that `takes` wants of each queue.
+    /// An upper limit on the tasks that could be picked from the lanes that `takes` accepts.
     pub fn offered(&self, takes: impl Fn(&str, &Lane) -> bool) -> usize {
         let of_queue = |(queue, backlog): (&String, &Backlog)| {
             let lanes = backlog.lanes.iter().filter(|lane| !lane.offers.is_empty() && takes(queue, lane));
@@ -415,7 +419,7 @@ impl Agenda {
         self.queues.iter().map(of_queue).sum()
     }
 
-    /// Takes the next offer. `started` says how many tasks of a queue run that `change` has not been told of yet.
+    /// Removes and returns the next runnable task. `started` counts a queue's started tasks not yet passed to `change`.
     pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool, started: impl Fn(&str) -> usize) -> Option<Offer> {
         let best_of = |(at, (queue, backlog)): (usize, (&String, &Backlog))| {
             let lanes = backlog.lanes.iter().enumerate().filter(|(_, lane)| takes(queue, lane));
@@ -443,28 +447,28 @@ impl Agenda {
         if self.unread.is_empty() && !self.read.is_empty() { Ok(claimed.collect()) } else { Err(still_reading()) }
     }
 
-    /// Has the tasks looked at now whose workers are gone.
+    /// Schedules an immediate check of the tasks whose workers have died.
     pub fn recall(&mut self, is_gone: impl Fn(&Worker) -> bool) {
         let running = self.queues.values().flat_map(|backlog| &backlog.running);
         self.timers.0.extend(running.filter(|(_, of)| of.as_ref().is_some_and(&is_gone)).map(|(id, _)| (0, *id)));
     }
 
-    /// Whether a task may have been waiting at another master, which may have run it without leaving a trace.
+    /// Whether a task may have been waiting on another master, which may have run it without recording that.
     pub fn is_inherited(&self, task: &Task) -> bool {
         task.created_us <= self.inherited_us
     }
 
-    /// Whether the token of a task may have been given out by another master.
+    /// Whether the token of a task may have been issued by another master.
     pub fn has_inherited_token(&self, id: Id) -> bool {
         self.inherited_tokens.contains(&id) || !self.knows(id)
     }
 
-    /// About what all rows take in memory.
+    /// The approximate memory used by all rows.
     pub fn bytes(&self) -> usize {
         self.bytes.total
     }
 
-    /// The share of follow-ups that have not left.
+    /// The part of `bytes` used by undelivered follow-ups.
     pub fn outgoing_bytes(&self) -> usize {
         self.outgoing_bytes.total
     }

@@ -1,8 +1,8 @@
-//! Lines of cron, and the times that they name in a zone.
+//! Parses cron expressions and computes their firing times in a time zone.
 //!
-//! When a zone's clocks change, the rules are those of Debian's cron. A line with `*` at the start of its minute or hour
-//! follows the clock: it fires in both passes of a repeated hour, and not in a skipped one. Any other line names times of
-//! day, and fires once for each: in the first pass, or at the end of the gap.
+//! Daylight saving changes follow the rules of Debian's cron. An expression whose minute or hour starts with `*`
+//! follows the clock: it fires in both passes of a repeated hour, and not in a skipped one. Any other expression names
+//! times of day and fires once for each: in the first pass, or at the end of the gap.
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Timelike};
 use model::error::missing;
@@ -19,7 +19,7 @@ struct Field {
     what: &'static str,
     first: u32,
     last: u32,
-    /// How many different values there are.
+    /// The number of distinct values.
     count: u32,
     /// Names of the values from `first` on.
     names: &'static [&'static str],
@@ -59,7 +59,7 @@ impl Field {
         Some((from..=to).step_by(step as usize).fold(0, |bits, value| bits | self.bit(value)))
     }
 
-    /// Reads a list of ranges. `special` takes the items that only this field has, and returns None for all others.
+    /// Parses a list of ranges. `special` handles the items specific to this field, and returns None for all others.
     fn read(&self, text: &str, mut special: impl FnMut(&str) -> Option<()>) -> Result<u64> {
         text.split(',').try_fold(0, |bits, item| {
             let more = self.range(item).or_else(|| special(&item.to_ascii_lowercase()).map(|()| 0));
@@ -72,7 +72,7 @@ impl Field {
         match item.split_once('/').and_then(|(_, step)| step.parse::<u32>().ok()) {
             Some(step) if step > *count => wrong(format!("the step in \"{item}\" is more than {count}"))
                 .with_hint("for a longer interval, use the option \"every\""),
-            _ => wrong(format!("\"{item}\" is no {what} from {first} to {last}")),
+            _ => wrong(format!("\"{item}\" is not a valid {what} from {first} to {last}")),
         }
     }
 }
@@ -96,7 +96,7 @@ struct Line {
     nth_weekdays: [u64; 5],
     /// `friL`: the weekdays of its last seven days.
     last_weekdays: u64,
-    /// Where both days and weekdays are named, either is enough, as in POSIX.
+    /// If both days and weekdays are restricted, matching either is enough, as in POSIX.
     takes_either: bool,
     follows_clock: bool,
 }
@@ -146,7 +146,7 @@ impl Line {
         if self.takes_either { by_number || by_name } else { by_number && by_name }
     }
 
-    /// The local times of the line that are later than this one.
+    /// The matching local times after `from`.
     fn times_after(&self, from: NaiveDateTime) -> impl Iterator<Item = NaiveDateTime> {
         let values = |set: u64, first: u32| (first..60).filter(move |value| has(set, *value));
         let times = move |day: NaiveDate| {
@@ -158,7 +158,7 @@ impl Line {
         days.flat_map(times).filter(move |local| *local > from)
     }
 
-    /// The first time of the line in a zone that is later than this one.
+    /// The first firing time in a zone after `time_us`.
     fn next_after(&self, zone: &impl TimeZone, time_us: i64) -> Option<i64> {
         let from = DateTime::from_timestamp_micros(time_us)?.with_timezone(zone).naive_local();
         let first_after = |from: NaiveDateTime| {
@@ -184,7 +184,7 @@ impl Line {
     }
 }
 
-/// A line in its zone.
+/// A cron expression with its time zone.
 #[derive(Clone, Debug)]
 pub struct Cron {
     line: Line,
@@ -199,7 +199,7 @@ impl Cron {
         cron.next_after(0).map(|_| cron).ok_or_else(|| wrong(format!("\"{line}\" names a day that never comes")))
     }
 
-    /// The first time of the line that is later than this one.
+    /// The first firing time after `time_us`.
     pub fn next_after(&self, time_us: i64) -> Option<i64> {
         self.line.next_after(&self.zone, time_us)
     }

@@ -1,10 +1,10 @@
-//! The last field of a row, which most rows lack. It is no column of the table, and older builds can not read it: the
-//! module stores it from format 7 on.
+//! The optional last field of a task's row. It is not a column of the table, and older builds cannot read it, so the
+//! module stores it only from format 7 on.
 
 use crate::schedule::Progress;
 use serde::{Deserialize, Serialize};
 
-/// How many failed attempts a row remembers, and how much of each error.
+/// Limits on the failed attempts that a row records, and on the length of each error.
 const ERRORS_MAX: usize = 10;
 const ERROR_BYTES_MAX: usize = 300;
 
@@ -14,13 +14,13 @@ const ERROR_BYTES_MAX: usize = 300;
 pub struct Details {
     /// Attempts that were postponed or interrupted. Each has raised `attempts_max` by one.
     pub uncounted: u32,
-    /// The length of the lease that an outside worker last asked for.
+    /// The length of the lease that an external worker last requested.
     pub lease_ms: Option<u64>,
     /// The task was cancelled while its `compute` ran. It stays `running` until that has stopped.
     pub is_cancelling: bool,
     /// The last failed attempts, oldest first.
     pub errors: Vec<FailedAttempt>,
-    /// In the cursor of a schedule.
+    /// Set only in the cursor of a schedule.
     pub progress: Option<Progress>,
 }
 
@@ -38,7 +38,7 @@ impl Details {
         self.errors.push(FailedAttempt { attempt, at_us, error });
     }
 
-    /// About what it adds to a row.
+    /// The approximate memory that it adds to a row.
     pub(crate) fn bytes(&self) -> usize {
         16 + self.errors.iter().map(|failed| 16 + failed.error.len()).sum::<usize>()
     }

@@ -1,11 +1,11 @@
-//! What names a task, and one attempt at it.
+//! Identifiers of tasks, and tokens for single attempts.
 
 use model::{BucketId, Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The id of a task, which tells where it lives. Users see 32 hexadecimal digits.
+/// The id of a task, which also determines its bucket. Users see 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Id {
     /// The hash of the sharding key.
@@ -40,7 +40,7 @@ impl fmt::Display for Id {
     }
 }
 
-/// The right to end one attempt at a task.
+/// A fencing token that allows its holder to finish one attempt at a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Token {
     pub id: Id,
@@ -48,7 +48,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// The token as workers of the cluster with this id get it.
+    /// Formats the token for workers, including a hash of the cluster's id.
     pub fn to_text(self, cluster: &str) -> String {
         format!("{}{:016x}{:016x}", self.id, self.nonce, hash(cluster))
     }
@@ -57,8 +57,8 @@ impl Token {
     pub fn parse(text: &str, cluster: &str) -> Result<Token> {
         match words(text) {
             Some([home, number, nonce, of]) if of == hash(cluster) => Ok(Token { id: Id { home, number }, nonce }),
-            Some(_) => Err(Error::new(Code::ForeignCluster, "the token is of another cluster")
-                .with_hint("end a task in the cluster that it was claimed from")),
+            Some(_) => Err(Error::new(Code::ForeignCluster, "the token belongs to another cluster")
+                .with_hint("finish a task in the cluster that it was claimed from")),
             None => Err(Error::new(Code::Argument, "a token has 64 hexadecimal digits, as claim returns it")),
         }
     }
@@ -68,7 +68,7 @@ pub(crate) fn hash(text: &str) -> i64 {
     xxh3_64(text.as_bytes()) as i64
 }
 
-/// Numbers of 16 hexadecimal digits each.
+/// Parses `N` numbers of 16 hexadecimal digits each.
 fn words<const N: usize>(text: &str) -> Option<[i64; N]> {
     if text.len() != N * 16 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;

@@ -1,15 +1,15 @@
-//! Tasks: what a task's row says, how it changes, and which task comes next. No I/O, clocks or randomness: the module
-//! and the simulator bring them.
+//! Tasks: background jobs that survive the loss of a master. This crate defines a task's row, its state transitions and
+//! the order in which tasks run. The module and the simulator supply I/O, clocks and randomness.
 //!
-//! A task is a row in the bucket of its key, so it is replicated and moved as any other row, and its end can be in one
-//! transaction with its effects:
+//! A task is a row in the bucket of its key, so it is replicated and moved like any other row, and it can complete in
+//! the same transaction as its effects:
 //!
 //! ```text
 //! submit      the row is written as `waiting`                          rules::submit
-//! ...         all members in sync have it: it is offered               Agenda::offer
+//! ...         all in-sync members have it, so it becomes runnable      TaskIndex::offer
 //! run         effects and `done` in one transaction                    rules::complete
 //! or claim    `running` with a token; acknowledged, then handed out    rules::start
-//!    finish   if the token is still the row's: effects and `done`      rules::holder, rules::complete
+//!    finish   if the token is still valid: effects and `done`          rules::find_by_token, rules::complete
 //! ```
 //!
 //! Times are microseconds since 1970 on the master's clock.
@@ -40,5 +40,5 @@ pub use task::{State, Task, Worker};
 pub const MS: i64 = 1_000;
 pub const SECOND: i64 = 1_000 * MS;
 pub const DAY_S: f64 = 86_400.0;
-/// A clock that goes back by more than this was wrong before, and has been corrected. Cron draws the same line.
+/// A backward jump of the clock larger than this is treated as a correction. Cron uses the same threshold.
 const CLOCK_CORRECTION_US: i64 = 3 * 3_600 * SECOND;

@@ -1,16 +1,16 @@
 //! The order in which follow-ups for ordered queues leave a master.
 //!
-//! Those with the same cause's key, the same own key and the same queue form a line. Each is sent only after the one
-//! before it has arrived, so the destination, which orders tasks by arrival, needs to know nothing of this.
+//! Follow-ups with the same cause key, own key and queue form a stream. Each is sent only after the previous one has
+//! arrived, so the destination can simply order tasks by arrival.
 
 use crate::id::hash;
 use crate::{Id, Task};
 use std::collections::BTreeSet;
 
-/// The homes of the cause and of the follow-up, and the hash of the queue.
+/// The key hashes of the cause and of the follow-up, and the hash of the queue.
 type Line = (i64, i64, i64);
 
-/// Outgoing rows by line, time of writing and number.
+/// Outgoing rows by stream, write time and number.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox(BTreeSet<(Line, i64, i64)>);
 
@@ -19,12 +19,12 @@ fn line_of(outgoing: &Task) -> Line {
 }
 
 impl Outbox {
-    pub fn note(&mut self, outgoing: &Task, is_there: bool) {
+    pub fn note(&mut self, outgoing: &Task, is_present: bool) {
         let entry = (line_of(outgoing), outgoing.created_us, outgoing.number);
-        _ = if is_there { self.0.insert(entry) } else { self.0.remove(&entry) };
+        _ = if is_present { self.0.insert(entry) } else { self.0.remove(&entry) };
     }
 
-    /// The rows in the line of this one, in order.
+    /// The rows in the same stream as this one, in order.
     pub fn line(&self, outgoing: &Task) -> impl Iterator<Item = Id> + use<'_> {
         let line = line_of(outgoing);
         let entries = self.0.range((line, i64::MIN, i64::MIN)..=(line, i64::MAX, i64::MAX));

@@ -1,4 +1,4 @@
-//! Arguments and results: any MessagePack that Lua can read back.
+//! Validates the arguments and results of tasks, which may be any MessagePack that Lua can decode.
 
 use model::msgpack::{DEPTH_MAX, Reader};
 use model::{Code, Error, Result, Value};
@@ -6,13 +6,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub const BYTES_MAX: usize = 512 << 10;
 
-/// Checks a payload, which errors call `what`, and returns a fingerprint of its meaning: the order of a map's entries
-/// and the widths of numbers differ between clients, and do not count.
+/// Validates a payload, named `what` in errors, and returns a fingerprint of its value. The fingerprint ignores the
+/// order of map entries and the width of numbers, which differ between clients.
 ///
-/// Errors: `LimitExceeded` for one that is too large or too deep; `Argument` for one that can not be read.
+/// Errors: `LimitExceeded` if it is too large or too deep; `Argument` if it cannot be decoded.
 pub fn check(what: &str, bytes: &[u8]) -> Result<u64> {
     if bytes.len() > BYTES_MAX {
-        let message = format!("{what}: {} KiB, and at most {} are kept", bytes.len().div_ceil(1024), BYTES_MAX >> 10);
+        let message = format!("{what}: {} KiB exceed the limit of {} KiB", bytes.len().div_ceil(1024), BYTES_MAX >> 10);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("put the data into a table and pass its key"));
     }
     fingerprint(&mut Reader::new(bytes), 0).map_err(|error| error.about(what))

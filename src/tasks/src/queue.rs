@@ -5,18 +5,18 @@ use model::options::Options;
 use serde::{Deserialize, Serialize};
 
 pub const DEFAULT_QUEUE: &str = "default";
-/// Queues with settings in the cluster, and with tasks on one replicaset.
+/// Limit on the queues with settings in the cluster, and on the queues with tasks on one replicaset.
 pub const QUEUES_MAX: usize = 256;
 
-/// Limits are those of each replicaset.
+/// The settings of a queue. Limits apply to each replicaset separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Queue {
-    /// The queue's share of the tasks that begin while others have some too.
+    /// The queue's relative share of task starts while other queues also have runnable tasks.
     pub weight: u32,
     /// 0 for no limit.
     pub running_max: usize,
     pub waiting_max: usize,
-    /// Whether a task waits for the end of those that came before it with its sharding key.
+    /// Whether a task waits for earlier tasks with the same sharding key to finish.
     pub ordered: bool,
     pub paused: bool,
 }
@@ -27,7 +27,7 @@ impl Default for Queue {
     }
 }
 
-/// Settings that are to change; the others stay.
+/// A partial update of a queue's settings; None leaves a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueChange {
     pub weight: Option<u32>,

@@ -1,4 +1,4 @@
-//! What any instance asks of the master of a task's bucket.
+//! Requests that any instance sends to the master of a task's bucket.
 
 use crate::rules::Failure;
 use crate::{Id, Task, Token, Worker};
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::BTreeSet;
 
-/// The tasks that a worker can do.
+/// Selects the tasks that a worker can run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Want {
-    /// Those of a queue that are for workers outside the cluster.
+    /// The tasks of a queue that are meant for external workers.
     Outside { queue: String },
-    /// Those of these handlers: the suspects, or the others.
+    /// The tasks of these handlers: either those suspected of crashes, or the others.
     Compute { handlers: BTreeSet<String>, suspects: bool },
 }
 
@@ -24,24 +24,24 @@ pub struct Claim {
     pub lease_ms: Option<u64>,
 }
 
-/// Where nothing else is said, the answer is the task as users see it.
+/// A request about tasks. Unless stated otherwise, the response is the task as users see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     Submit(Box<Task>),
     Get(Id),
     Cancel(Id),
     Retry(Id),
-    /// Answers an array of the rows of tasks, from any buckets of the master that is asked.
+    /// Returns an array of task rows from any buckets of the receiving master.
     Claim {
         claim: Claim,
         nonce: i64,
     },
-    /// Takes back, at the master of `at`, a claim whose answer was lost. Answers nil.
+    /// Undoes, on the master of `at`, a claim whose response was lost. Returns nil.
     Unclaim {
         at: Id,
         nonce: i64,
     },
-    /// A `lease_ms` of 0, from format 7 on, stands for the length that the lease had.
+    /// A `lease_ms` of 0, from format 7 on, renews the lease for its previous length.
     Extend {
         token: Token,
         lease_ms: u64,
@@ -59,30 +59,30 @@ pub enum Request {
         failure: Failure,
     },
     Release(Token),
-    /// An outgoing follow-up from the master of a replicaset in this term. Answers nil.
+    /// An outgoing follow-up from the master of a replicaset in this term. Returns nil.
     Deliver {
         outgoing: Box<Task>,
         from: ReplicasetName,
         term: u64,
     },
-    /// Answers whether the row is there.
+    /// Returns whether the row exists.
     Exists(Id),
-    /// An operation of `crud::wire` with follow-ups, in one transaction. Answers as the operation.
+    /// Runs an operation of `crud::wire` and submits follow-ups in one transaction. Returns the operation's result.
     Transact {
         at: Id,
         operation: ByteBuf,
         follow_ups: Vec<Task>,
     },
-    /// An operation of `crud::wire`, unless its receipt is there. Answers nil.
+    /// Runs an operation of `crud::wire` unless its receipt exists. Returns nil.
     Once {
         receipt: Id,
         operation: ByteBuf,
     },
-    /// Answers the `schedule::Status` of the schedule with this cursor. From format 7 on.
+    /// Returns the `ScheduleStatus` of the schedule with this cursor. From format 7 on.
     ScheduleStatus(Id),
     /// Submits the task of the schedule with this cursor now. From format 7 on.
     RunSchedule(Id),
-    /// Moves the cursor of a paused schedule to the present. Answers nil. From format 7 on.
+    /// Moves the cursor of a paused schedule to the present. Returns nil. From format 7 on.
     SkipPausedPeriods(Id),
 }
 
@@ -101,12 +101,12 @@ impl Request {
         }
     }
 
-    /// Whether it may be sent again when no answer came.
+    /// Whether it is safe to resend after a lost response.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Request::Submit(task) => task.idempotency_key.is_some(),
             Request::Claim { .. } | Request::Run(_) | Request::Transact { .. } | Request::RunSchedule(_) => false,
-            // The first one voids what the second would need.
+            // The first execution invalidates the state that the second would need.
             Request::Retry(_) | Request::Fail { .. } => false,
             _ => true,
         }

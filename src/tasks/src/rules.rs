@@ -1,5 +1,5 @@
-//! How the row of a task changes. Each function is part of one transaction at the master of the row's bucket; nothing
-//! that it returns may leave the master before all members in sync have that transaction.
+//! State transitions of a task's row. Each function runs within one transaction on the master of the row's bucket. Its
+//! result must not leave the master until all in-sync members have that transaction.
 
 use crate::task::SUSPECT_STRIKES;
 use crate::{Id, MS, SECOND, State, Task, Token, Worker, payload};
@@ -8,14 +8,14 @@ use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The pauses between attempts grow threefold from the first to the longest.
+/// The delay between attempts triples from the first value up to the maximum.
 const PAUSE_FIRST_US: i64 = SECOND;
 const PAUSE_MAX_US: i64 = 3_600 * SECOND;
-/// The lease of an attempt for which nobody has said one.
+/// The lease of an attempt if neither the worker nor the task specifies one.
 pub const LEASE_MS_DEFAULT: u64 = 60_000;
-/// An instance interrupts an attempt by itself, and has this long to say so.
+/// An instance enforces an attempt's timeout itself, and has this much extra time to report it.
 const REPORT_MS: u64 = 5_000;
-/// Tarantool's tuples end at 1 MiB.
+/// Tarantool limits tuples to 1 MiB.
 const ROW_BYTES_MAX: usize = 1_000 << 10;
 const ERROR_BYTES_MAX: usize = 1_000;
 const RECEIPT_S: u32 = 7 * 86_400;
@@ -26,20 +26,20 @@ pub trait Store {
     fn random(&mut self) -> i64;
     /// Errors: `WrongBucket` and the like when the row is not this master's.
     fn get(&mut self, id: Id) -> Result<Option<Task>>;
-    /// Puts one version of a row in place of another; None stands for no row.
+    /// Replaces one version of a row with another; None means that the row is absent.
     fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()>;
-    /// The time of arrival for one more waiting task. Errors: `QueueFull`.
+    /// Checks the limits for a new waiting task and returns its arrival time. Errors: `QueueFull`.
     fn admit(&mut self, task: &Task) -> Result<i64>;
 }
 
-/// Why an attempt failed, and what its handler wants done about it.
+/// The error of a failed attempt, and the handler's instructions for retrying.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub message: String,
     pub retry_after_ms: Option<u64>,
-    /// Further attempts are of no use.
+    /// Whether the task must not be retried.
     pub is_final: bool,
-    /// Nothing failed: the handler asks to run again after `retry_after_ms`. Sent from format 7 on.
+    /// Nothing failed: the handler requests to run again after `retry_after_ms`. Sent from format 7 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_postponed: bool,
 }
@@ -50,7 +50,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// As much of an error's text as a row keeps.
+/// Truncates an error message to the length that a row stores.
 pub fn shortened(message: &str) -> String {
     message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
 }
@@ -66,11 +66,11 @@ pub fn find(store: &mut impl Store, id: Id) -> Result<Task> {
     found(id, store.get(id)?)
 }
 
-/// The same for a row that was read.
+/// Like `find`, for a row that was already read.
 pub fn found(id: Id, row: Option<Task>) -> Result<Task> {
     row.filter(|task| task.state.name().is_some()).ok_or_else(|| {
         Error::new(Code::NoSuchTask, format!("there is no task {id}"))
-            .with_hint("a task that is over is forgotten in time; an idempotency key keeps it for a day")
+            .with_hint("finished tasks are deleted after a while; an idempotency key keeps it for a day")
     })
 }
 
@@ -85,14 +85,14 @@ pub fn submit(store: &mut impl Store, task: &Task) -> Result<Task> {
         }
         Some(known) if known.digest == task.digest && known.idempotency_key == task.idempotency_key => Ok(known),
         Some(known) => {
-            let message = format!("the idempotency key is that of task {}, which has other arguments", known.id());
+            let message = format!("the idempotency key belongs to task {}, which has other arguments", known.id());
             Err(Error::new(Code::IdempotencyMismatch, message).with_hint("use another key for another task"))
         }
     }
 }
 
-/// Submits tasks as part of a transaction in the bucket of `cause`. Those that can not be submitted here and now are
-/// written beside the cause with rising times, and delivered later.
+/// Submits tasks within a transaction in the bucket of `cause`. Those that cannot be submitted locally now are written
+/// to that bucket as outgoing rows with increasing times, and delivered later.
 pub fn follow_ups(store: &mut impl Store, cause: Id, tasks: &[Task]) -> Result<()> {
     let mut deferred = BTreeSet::new();
     for (created_us, task) in (store.now_us()..).zip(tasks) {
@@ -108,7 +108,7 @@ pub fn follow_ups(store: &mut impl Store, cause: Id, tasks: &[Task]) -> Result<(
     Ok(())
 }
 
-/// Takes a follow-up in at its own bucket. May be repeated: the row is kept until `unlink`.
+/// Inserts a follow-up in its destination bucket. Idempotent, because the row is kept until `unlink`.
 ///
 /// Errors: `QueueFull`.
 pub fn deliver(store: &mut impl Store, outgoing: &Task) -> Result<()> {
@@ -124,8 +124,8 @@ pub fn deliver(store: &mut impl Store, outgoing: &Task) -> Result<()> {
     }
 }
 
-/// Ends a follow-up's journey at one of its ends: the outgoing row goes when the other one is safe, and that one may be
-/// forgotten when the outgoing row is gone for good.
+/// Finishes a delivery at either end. The source deletes the outgoing row once the delivered one is durable. The
+/// destination then clears the link, which allows the delivered row to be deleted later.
 pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
     match store.get(id)? {
         Some(task) if task.state == State::Outgoing => store.write(Some(&task), None),
@@ -134,9 +134,9 @@ pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
     }
 }
 
-/// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout counts.
+/// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout is used.
 pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, lease_ms: Option<u64>) -> Result<Task> {
-    let asked_ms = lease_ms.filter(|_| worker.incarnation.is_none());
+    let requested_ms = lease_ms.filter(|_| worker.incarnation.is_none());
     let lease_ms =
         lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
     let until_us = store.now_us() + lease_ms as i64 * MS;
@@ -144,16 +144,16 @@ pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, l
         (task.state, task.at_us, task.nonce) = (State::Running, until_us, Some(nonce));
         (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
         task.attempt = task.attempt.saturating_add(1);
-        task.edit_details(|details| details.lease_ms = asked_ms);
+        task.edit_details(|details| details.lease_ms = requested_ms);
     })
 }
 
-/// When an instance began the running `compute` of a task.
+/// The time at which an instance started the running `compute` of a task.
 pub fn compute_began_us(task: &Task) -> i64 {
     task.at_us - (task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT) + REPORT_MS) as i64 * MS
 }
 
-/// Takes back a `start` of which no worker has heard.
+/// Undoes a `start` whose result never reached a worker.
 pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
     let task = holder(store, token)?;
     if task.is_cancelling() {
@@ -163,37 +163,38 @@ pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
     store.write(Some(&task), Some(&waiting))
 }
 
-/// The task that a token is for, also when its lease is over, or when this very token has made it `done`.
+/// Returns the task that a token belongs to, even if its lease has expired or this token has already completed it.
 ///
 /// Errors: `StaleToken`.
 pub fn holder(store: &mut impl Store, token: Token) -> Result<Task> {
     store.get(token.id)?.filter(|task| task.nonce == Some(token.nonce)).ok_or_else(|| stale(token.id))
 }
 
-/// The error for a token that does not count.
+/// The error for a token that is no longer valid.
 pub fn stale(id: Id) -> Error {
-    Error::new(Code::StaleToken, format!("the token does not count for task {id} any more"))
-        .with_hint("the task has ended, was cancelled or was given to another worker: leave it")
+    Error::new(Code::StaleToken, format!("the token is no longer valid for task {id}"))
+        .with_hint("the task has ended, was cancelled or was given to another worker: stop working on it")
 }
 
-/// Has the lease of an attempt end this long from now. Without `lease_ms` it is renewed for the length that it had.
+/// Sets the lease of an attempt to expire `lease_ms` from now. Without `lease_ms` it is renewed for its previous
+/// length.
 ///
-/// Errors: `StaleToken` when the task is over.
+/// Errors: `StaleToken` when the task has finished.
 pub fn extend(store: &mut impl Store, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
     if task.state.is_over() {
         return Err(stale(task.id()));
     }
-    let asked_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
-    let until_us = store.now_us() + asked_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
+    let requested_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
+    let until_us = store.now_us() + requested_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
     change(store, task, |task| {
         // A claim of an older build has not stored its length.
         let until_us = if lease_ms.is_none() { until_us.max(task.at_us) } else { until_us };
         (task.state, task.at_us) = (State::Running, until_us);
-        task.edit_details(|details| details.lease_ms = asked_ms);
+        task.edit_details(|details| details.lease_ms = requested_ms);
     })
 }
 
-/// A waiting task as it is while its handler runs without a claim. This version of the row is never written.
+/// A waiting task as its handler sees it when it runs without a claim. This version of the row is never written.
 pub fn unclaimed(task: &Task) -> Task {
     Task { attempt: task.attempt.saturating_add(1), nonce: None, worker: None, incarnation: None, ..task.clone() }
 }
@@ -225,7 +226,7 @@ pub fn fail(store: &mut impl Store, old: &Task, attempt: Task, failure: &Failure
     store.write(Some(old), Some(&failed)).map(|()| failed)
 }
 
-/// The task with one more attempt to spare, because the last one was no failure.
+/// Raises the task's `attempts_max` by one, because the last attempt did not fail.
 fn with_attempt_refunded(mut task: Task) -> Task {
     task.attempts_max = task.attempts_max.saturating_add(1);
     task.edit_details(|details| details.uncounted = details.uncounted.saturating_add(1));
@@ -243,24 +244,24 @@ fn after_failure(store: &mut impl Store, mut task: Task, failure: &Failure) -> T
         return Task { state: State::Dead, at_us: now_us, error, ..task };
     }
     let failures = attempt.saturating_sub(task.uncounted());
-    let usual_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
-    let usual_us = usual_us.min(PAUSE_MAX_US * 4 / 5);
-    let jittered_us = usual_us + store.random().rem_euclid(usual_us / 4);
+    let backoff_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
+    let backoff_us = backoff_us.min(PAUSE_MAX_US * 4 / 5);
+    let jittered_us = backoff_us + store.random().rem_euclid(backoff_us / 4);
     let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MS);
     Task { state: State::Waiting, at_us: now_us + pause_us, error, ..task }
 }
 
-/// What cut a running attempt short. Its token counts until the task is given to another worker.
+/// The reason why a running attempt was interrupted. Its token stays valid until another worker gets the task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interruption {
     LeaseOver,
-    /// The instance that ran it is gone, perhaps because of it.
+    /// The instance that ran it has died, perhaps because of the task.
     WorkerGone,
-    /// The instance gave it back.
+    /// The instance released the task.
     Released,
 }
 
-/// Ends a running attempt of which nothing is known.
+/// Ends a running attempt whose outcome is unknown.
 pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result<Task> {
     if old.is_cancelling() {
         return cancel(store, old.clone());
@@ -280,7 +281,7 @@ pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result
         Interruption::LeaseOver => {
             after_failure(store, task, &Failure { message, retry_after_ms: Some(0), ..Failure::default() })
         }
-        // That is no failure of the task, and uses up none of its attempts.
+        // The task itself did not fail, so this attempt does not count.
         _ => Task { state: State::Waiting, at_us: 0, ..with_attempt_refunded(task) },
     };
     store.write(Some(old), Some(&new)).map(|()| new)
@@ -291,12 +292,13 @@ fn buried(task: Task, now_us: i64) -> Task {
     Task { state: State::Dead, at_us: now_us, nonce: None, error: Some(error.into()), ..task }
 }
 
-/// Counts the end of the previous master against a task that may have run there without a claim.
+/// Counts the previous master's death as a crash of a task that may have run there without a claim.
 pub fn inherit(store: &mut impl Store, task: &Task) -> Result<Task> {
     if task.strikes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.strikes = 1) }
 }
 
-/// Notes that an `apply` is about to run which may have ended the previous master. The note stays if it ends this one too.
+/// Increments the crash count before running an `apply` that may have crashed the previous master. The count stays if
+/// this master crashes too.
 pub fn strike(store: &mut impl Store, task: &Task) -> Result<Task> {
     let now_us = store.now_us();
     change(store, task, |task| match task.strikes {
@@ -305,12 +307,12 @@ pub fn strike(store: &mut impl Store, task: &Task) -> Result<Task> {
     })
 }
 
-/// Takes such a note back. Errors: `StaleToken`.
+/// Restores the crash count: the attempt ended without crashing the process. Errors: `StaleToken`.
 pub fn pardon(store: &mut impl Store, token: Token, strikes: u8) -> Result<Task> {
     holder(store, token).and_then(|task| change(store, &task, |task| task.strikes = strikes))
 }
 
-/// Does what the time asks of a row, and returns it unless it is forgotten.
+/// Applies a due expiry, lease timeout or deletion to a row. Returns the row unless it was deleted.
 pub fn age(store: &mut impl Store, task: Task) -> Result<Option<Task>> {
     let now_us = store.now_us();
     let has_come = |time_us: Option<i64>| time_us.is_some_and(|time_us| time_us <= now_us);
@@ -326,7 +328,7 @@ pub fn age(store: &mut impl Store, task: Task) -> Result<Option<Task>> {
     }
 }
 
-/// Ends a task and voids its token. One that is done or expired stays so.
+/// Cancels a task and invalidates its token. A done or expired task is left unchanged.
 pub fn cancel(store: &mut impl Store, task: Task) -> Result<Task> {
     if !matches!(task.state, State::Waiting | State::Running | State::Dead | State::Lost) {
         return Ok(task);
@@ -344,9 +346,9 @@ pub fn begin_cancel(store: &mut impl Store, task: &Task) -> Result<Task> {
     change(store, task, |task| task.edit_details(|details| details.is_cancelling = true))
 }
 
-/// Has a task begin at once; one that is over, with all its attempts.
+/// Makes a task due at once. A finished task gets all its attempts back.
 ///
-/// Errors: `InUse` for one that runs or is done; `QueueFull`.
+/// Errors: `InUse` for a running or done task; `QueueFull`.
 pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
     match task.state {
         State::Waiting => change(store, task, |task| task.at_us = 0),
@@ -367,7 +369,7 @@ pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
     }
 }
 
-/// Writes a receipt; false when it is there already.
+/// Writes a receipt; returns false if it already exists.
 pub fn receive(store: &mut impl Store, id: Id) -> Result<bool> {
     if store.get(id)?.is_some() {
         return Ok(false);

@@ -1,11 +1,11 @@
-//! Schedules. The catalog has their definitions; the last period of each is a row beside its tasks, the cursor, which
-//! moves in one transaction with the task of that period.
+//! Schedules, which submit a task periodically. The catalog holds their definitions. The last period of each is stored
+//! beside its tasks in a row, the cursor, which advances in the same transaction that submits the period's task.
 //!
-//! When the clock goes back, no period fires twice, and the schedule does not fall silent:
+//! When the clock goes back, no period fires twice, and the schedule keeps firing:
 //!
 //! ```text
-//! up to 3 hours   the cursor stays. Periods that a jump forwards had left out fire when their time comes again
-//! further         the cursor goes back too. If the clock later jumps past where it was, it goes on from there
+//! up to 3 hours   the cursor stays. Periods that a forward jump had skipped fire when their time comes again
+//! further         the cursor goes back too. If the clock later jumps past where it was, it continues from there
 //! ```
 
 use crate::cron::Cron;
@@ -18,11 +18,11 @@ use model::{Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A period that is no later than this is not missed: a change of master may have been in between.
+/// A period that is late by at most this much does not count as missed, which allows for a change of master.
 const GRACE_US: i64 = 5 * SECOND;
-/// The catalog holds them on every instance.
+/// Kept small, because the catalog stores the arguments on every instance.
 const ARGS_BYTES_MAX: usize = 8 << 10;
-/// One outage counts as this many skipped periods at most: those of cron have to be found one by one.
+/// Limit on the skipped periods counted for one outage, because cron periods must be enumerated.
 const COUNTED_MAX: usize = 1_000;
 const REWINDS_MAX: usize = 4;
 
@@ -32,7 +32,7 @@ pub enum Timing {
     Every { interval_ms: u64 },
 }
 
-/// Which of the periods run that passed during an outage.
+/// The policy for periods that passed during an outage: which of them still run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missed {
     Last,
@@ -55,7 +55,7 @@ pub struct Schedule {
     pub submission: Submission,
     pub timing: Timing,
     pub missed: Missed,
-    /// Whether a period runs while the task of the one before is not over.
+    /// Whether a period runs while the previous period's task is unfinished.
     pub overlap: bool,
     pub owner: RoleId,
     /// Its first period is the one after this time.
@@ -63,7 +63,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Reads the map that `schedule.set` and a manifest take. Errors: `Argument`, `LimitExceeded`.
+    /// Parses the options of `schedule.set` or of a schedule in a manifest. Errors: `Argument`, `LimitExceeded`.
     pub fn read(map: &[u8], owner: RoleId, now_us: i64) -> Result<Schedule> {
         let own = ["cron", "zone", "every", "missed", "overlap"];
         let options = Options::read(Some(map), &[&own, Submission::TEMPLATE, Policy::OPTIONS])?;
@@ -90,7 +90,7 @@ impl Schedule {
         Ok(Schedule { submission, timing, missed, overlap, owner, since_us: now_us })
     }
 
-    /// A schedule that is dropped and set again has another cursor.
+    /// The number of its cursor's row. A schedule that is dropped and created again gets a new cursor.
     pub fn cursor_number(&self, name: &str) -> i64 {
         hash(name) ^ self.since_us
     }
@@ -100,7 +100,7 @@ impl Schedule {
         Id { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
     }
 
-    /// This definition in the place of an earlier one. With the same periods and key it goes on where that one is.
+    /// This definition as a replacement for an earlier one. With the same timing and key it keeps the earlier cursor.
     pub fn replacing(&self, earlier: Option<&Schedule>) -> Schedule {
         let is_alike =
             |other: &&Schedule| other.timing == self.timing && other.submission.place == self.submission.place;
@@ -108,17 +108,17 @@ impl Schedule {
     }
 }
 
-/// The part of a cursor beside its last period and task. Stored as an array: new fields go last.
+/// The state of a cursor besides its last period and task. Stored as an array: new fields go last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// When the last task was submitted.
+    /// The time at which the last task was submitted.
     pub last_run_us: Option<i64>,
     pub skipped: u64,
     pub last_skipped_us: Option<i64>,
     /// No period strictly between these times has fired, because the cursor jumped over them.
     gap: Option<(i64, i64)>,
-    /// Where the cursor was when it followed the clock back.
+    /// The positions of the cursor before it followed the clock backwards.
     rewound_from_us: Vec<i64>,
 }
 
@@ -130,11 +130,11 @@ pub struct Status {
     pub last_task: Option<Id>,
     pub skipped: u64,
     pub last_skipped_us: Option<i64>,
-    /// Why periods do not run now.
+    /// The reason why periods are not running.
     pub problem: Option<String>,
 }
 
-/// A cursor while it is worked on.
+/// The decoded form of a cursor's row.
 #[derive(Clone, PartialEq)]
 struct Cursor {
     period_us: i64,
@@ -142,23 +142,23 @@ struct Cursor {
     progress: Progress,
 }
 
-/// When a schedule is to be looked at again.
+/// The event at which a schedule must be checked again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     At(i64),
-    /// When this task is over.
+    /// The end of this task.
     After(Id),
 }
 
-/// A schedule, ready to fire.
+/// A schedule with its cron expression parsed and its cursor resolved.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub name: String,
     pub schedule: Arc<Schedule>,
     pub cursor: Id,
-    /// Periods pass without tasks.
+    /// Whether periods pass without submitting tasks.
     pub is_paused: bool,
-    /// False while the store drops a cursor's `Progress`: without it a cursor that went back could fire periods twice.
+    /// False while the store drops a cursor's `ScheduleProgress`: without it a cursor that went back could fire periods twice.
     pub may_rewind: bool,
     table_id: Option<TableId>,
     cron: Option<Cron>,
@@ -186,7 +186,8 @@ impl Plan {
         }
     }
 
-    /// The last period up to `now_us`, given one that is. By bisection: there may be millions between them.
+    /// The last period up to `now_us`, starting from a known earlier one. Uses bisection: there may be millions in
+    /// between.
     fn last_period(&self, mut period_us: i64, now_us: i64) -> i64 {
         let mut bound_us = now_us;
         while self.period_after(period_us) <= bound_us {
@@ -217,7 +218,7 @@ impl Plan {
         store.write(old, Some(&row.with_id(self.cursor).with_link(cursor.task)))
     }
 
-    /// The first period that has neither fired nor been given up.
+    /// The first period that has neither fired nor been skipped.
     fn next_period(&self, cursor: &Cursor, now_us: i64) -> i64 {
         let gap = cursor.progress.gap.filter(|(_, end_us)| now_us < *end_us);
         let in_gap =
@@ -245,41 +246,41 @@ impl Plan {
         }
     }
 
-    /// Moves the cursor to a period, past those from `first_us` on.
+    /// Moves the cursor to `period_us`, skipping the periods from `first_us` up to it.
     fn advance(cursor: &mut Cursor, first_us: i64, period_us: i64) {
         let gap = &mut cursor.progress.gap;
         if period_us < cursor.period_us {
             return gap.iter_mut().for_each(|(start_us, _)| *start_us = period_us);
         }
-        // A clock that is still wrong must not replace its own jump by the small gap of a busy moment.
-        let gives_way = |(start_us, end_us): (i64, i64)| {
+        // While the clock is still wrong, a small gap caused by load must not replace the gap of the jump.
+        let is_superseded = |(start_us, end_us): (i64, i64)| {
             end_us - start_us < period_us - cursor.period_us || period_us - end_us > CLOCK_CORRECTION_US
         };
-        if first_us < period_us && gap.is_none_or(gives_way) {
+        if first_us < period_us && gap.is_none_or(is_superseded) {
             *gap = Some((cursor.period_us, period_us));
         }
         cursor.period_us = period_us;
     }
 
-    /// The last task, if it keeps the next one from being submitted.
+    /// The last task, if it prevents the next one from being submitted.
     fn blocker(&self, store: &mut impl Store, cursor: &Cursor) -> Result<Option<Task>> {
         let last = cursor.task.filter(|_| !self.schedule.overlap).map(|id| store.get(id)).transpose()?.flatten();
         Ok(last.filter(|task| !task.state.is_over()))
     }
 
-    fn submit(&self, store: &mut impl Store, usual: &Policy, cursor: &mut Cursor, period_us: i64) -> Result<Task> {
+    fn submit(&self, store: &mut impl Store, defaults: &Policy, cursor: &mut Cursor, period_us: i64) -> Result<Task> {
         let (schedule, now_us, numbers) = (&self.schedule, store.now_us(), [self.cursor.home, store.random()]);
-        let task = schedule.submission.clone().into_task(usual, None, schedule.owner, now_us, numbers);
+        let task = schedule.submission.clone().into_task(defaults, None, schedule.owner, now_us, numbers);
         let idempotency_key = Some(format!("{}@{}", self.name, format_timestamp(period_us, true)));
         let task = rules::submit(store, &Task { idempotency_key, table_id: self.table_id, ..task })?;
         (cursor.task, cursor.progress.last_run_us) = (Some(task.id()), Some(now_us));
         Ok(task)
     }
 
-    /// Fires the next period if it has come. `usual` is the policy of the handler.
+    /// Fires the next period if it is due. `defaults` is the policy of the handler.
     ///
-    /// Errors: `QueueFull`, which leaves the period to the next time.
-    pub fn fire(&self, store: &mut impl Store, usual: &Policy) -> Result<Next> {
+    /// Errors: `QueueFull`; the period is then retried on the next call.
+    pub fn fire(&self, store: &mut impl Store, defaults: &Policy) -> Result<Next> {
         let (old, now_us) = (store.get(self.cursor)?, store.now_us());
         let mut cursor = self.cursor_of(old.as_ref());
         self.follow_clock(&mut cursor, now_us);
@@ -289,18 +290,18 @@ impl Plan {
                 Self::advance(&mut cursor, first_us, self.last_period(first_us, now_us));
                 None
             }
-            true => self.take_period(store, usual, &mut cursor, first_us)?,
+            true => self.take_period(store, defaults, &mut cursor, first_us)?,
             false => None,
         };
         self.save(store, old.as_ref(), &cursor)?;
         Ok(awaited.map_or_else(|| Next::At(self.next_period(&cursor, now_us)), Next::After))
     }
 
-    /// Runs or skips periods from `first_us` on, which has come. Returns the task that it has to wait for instead.
+    /// Runs or skips the due periods from `first_us` on. Returns the blocking task if it must wait instead.
     fn take_period(
         &self,
         store: &mut impl Store,
-        usual: &Policy,
+        defaults: &Policy,
         cursor: &mut Cursor,
         first_us: i64,
     ) -> Result<Option<Id>> {
@@ -315,7 +316,7 @@ impl Plan {
             None => missed != Missed::None || now_us - period_us <= GRACE_US,
         };
         if runs {
-            self.submit(store, usual, cursor, period_us)?;
+            self.submit(store, defaults, cursor, period_us)?;
         }
         let periods =
             std::iter::successors(Some(first_us), |at_us| (*at_us < period_us).then(|| self.period_after(*at_us)));
@@ -328,17 +329,17 @@ impl Plan {
         Ok(None)
     }
 
-    /// Submits the task now, beside the periods, and also during a pause.
+    /// Submits the task now, independently of the periods, even during a pause.
     ///
-    /// Errors: `InUse` when the last task is not over and must not overlap; `QueueFull`.
-    pub fn run_now(&self, store: &mut impl Store, usual: &Policy) -> Result<Task> {
+    /// Errors: `InUse` when the last task is unfinished and must not overlap; `QueueFull`.
+    pub fn run_now(&self, store: &mut impl Store, defaults: &Policy) -> Result<Task> {
         let (old, now_us) = (store.get(self.cursor)?, store.now_us());
         let mut cursor = self.cursor_of(old.as_ref());
         if let Some(last) = self.blocker(store, &cursor)? {
             let message = format!("the last task of schedule \"{}\", {}, is not over", self.name, last.id());
             return Err(Error::new(Code::InUse, message).with_hint("wait for that task, retry it or cancel it"));
         }
-        let task = self.submit(store, usual, &mut cursor, now_us)?;
+        let task = self.submit(store, defaults, &mut cursor, now_us)?;
         self.save(store, old.as_ref(), &cursor).map(|()| task)
     }
 
@@ -346,7 +347,7 @@ impl Plan {
         let (row, now_us) = (store.get(self.cursor)?, store.now_us());
         let cursor = self.cursor_of(row.as_ref());
         let next_us = self.next_period(&cursor, now_us);
-        // A last task that is not over is normal, until it costs a period or is sure to.
+        // An unfinished last task is normal, until it causes a period to be skipped or is certain to.
         let is_late = |task: &Task| {
             let is_due_later = task.state == State::Waiting && task.at_us > next_us;
             is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::is_skipping)
@@ -363,7 +364,7 @@ impl Plan {
         Ok(Status { next_run_us, last_run_us, last_task: cursor.task, skipped, last_skipped_us, problem })
     }
 
-    /// Whether a period passed with nobody to fire it, rather than under the task before it.
+    /// Whether a period was missed because of an outage, rather than because the previous task was still running.
     fn was_missed(&self, period_us: i64, before: &Task, now_us: i64) -> bool {
         before.created_us >= period_us || self.period_after(period_us) <= now_us || now_us - period_us > GRACE_US
     }

@@ -1,4 +1,4 @@
-//! Tasks as users see them: MessagePack maps, without the fields that a task does not have.
+//! Encodes tasks for users as MessagePack maps, omitting absent fields.
 
 use crate::{FailedAttempt, State, Task};
 use model::msgpack::{write_array_len, write_int, write_map_len, write_str};
@@ -13,7 +13,7 @@ struct Map {
 
 impl Map {
     fn of(task: &Task) -> Map {
-        // The head of a map, whose last byte counts the fields.
+        // A map header whose last byte counts the fields.
         let mut map = Map { bytes: Vec::with_capacity(128) };
         map.bytes.extend([0xde, 0, 0]);
         map.text("id", Some(&task.id().to_string()));
@@ -76,14 +76,14 @@ pub fn key(task: &Task) -> Option<&[u8]> {
     task.key.as_ref().map(|key| key.strip_prefix(&[0x91]).unwrap_or(key))
 }
 
-/// `{id, state, result, error}`. A reader who is not trusted sees no data.
+/// Encodes `{id, state, result, error}`. An untrusted reader sees no user data.
 pub fn brief(task: &Task, is_trusted: bool) -> Vec<u8> {
     let mut map = Map::of(task);
     map.outcome(task, is_trusted);
     map.bytes
 }
 
-/// All that is known of a task.
+/// Encodes all fields of a task.
 pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> {
     let mut map = Map::of(task);
     map.outcome(task, is_trusted);
@@ -106,7 +106,7 @@ pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> 
     map.bytes
 }
 
-/// What a worker needs to do a task; one outside the cluster gets a token.
+/// Encodes the fields that a worker needs to run a task. An external worker also gets a token.
 pub fn order(task: &Task, token: Option<&str>) -> Vec<u8> {
     let mut map = Map::of(task);
     map.order(task, true);

@@ -1,4 +1,4 @@
-//! A task as a user asks for it, and the row that comes of it.
+//! Parses a user's request for a task and converts it into a row.
 
 use crate::id::hash;
 use crate::{DAY_S, DEFAULT_QUEUE, MS, Task, payload};
@@ -14,10 +14,10 @@ const ATTEMPTS_DEFAULT: u32 = 10;
 const REMEMBER_MS_DEFAULT: u64 = 86_400_000;
 const KEY_BYTES_MAX: usize = 8 << 10;
 const TEN_YEARS_S: f64 = 3_650.0 * DAY_S;
-/// The beginning of the year 3000. A number beyond it is more likely one of milliseconds.
+/// The start of the year 3000. A larger timestamp was probably given in milliseconds by mistake.
 const TIME_US_MAX: i64 = 32_503_680_000_000_000;
 
-/// How a task is run. What a submission leaves out is taken from its handler.
+/// Execution options of a task. Options that a submission omits are taken from its handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub queue: Option<String>,
@@ -42,7 +42,7 @@ impl Policy {
     }
 }
 
-/// Where the key of a task lies.
+/// The table and hashes of a task's key, which determine its bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Home {
     pub table: TableId,
@@ -60,7 +60,7 @@ pub struct Submission {
     pub args: ByteBuf,
     pub args_digest: u64,
     pub policy: Policy,
-    /// How long after it is due the task may still begin.
+    /// The time after its due time within which the task must start.
     pub expires_ms: Option<u64>,
     pub idempotency_key: Option<String>,
     pub remember_ms: Option<u64>,
@@ -69,11 +69,11 @@ pub struct Submission {
 }
 
 impl Submission {
-    /// The options that schedules have too, beside those of `Policy`.
+    /// The options shared with schedules, besides those of `TaskPolicy`.
     pub const TEMPLATE: &[&str] = &["task", "table", "key", "args", "expires"];
     const SINGLE: &[&str] = &["idempotency_key", "remember", "run_at", "delay"];
 
-    /// Reads the map that `submit` takes. Errors: `Argument`, `LimitExceeded`.
+    /// Parses the options of `submit`. Errors: `Argument`, `LimitExceeded`.
     pub fn read(map: &[u8]) -> Result<Submission> {
         Self::of(&Options::read(Some(map), &[Self::TEMPLATE, Self::SINGLE, Policy::OPTIONS])?)
     }
@@ -97,8 +97,16 @@ impl Submission {
         })
     }
 
-    /// The row, but for its bucket and arrival. `usual` is the handler's policy; `home` is None without a table.
-    pub fn into_task(self, usual: &Policy, home: Option<Home>, owner: RoleId, now_us: i64, random: [i64; 2]) -> Task {
+    /// Builds the row, except for its bucket and arrival time. `defaults` is the handler's policy; `home` is None
+    /// without a table.
+    pub fn into_task(
+        self,
+        defaults: &Policy,
+        home: Option<Home>,
+        owner: RoleId,
+        now_us: i64,
+        random: [i64; 2],
+    ) -> Task {
         let (policy, idempotency_key) = (self.policy, self.idempotency_key);
         let scoped = |key: &String| xxh3_64_with_seed(key.as_bytes(), home.map_or(1, |home| home.scope)) as i64;
         let delayed = self.delay_ms.map(|delay_ms| self.run_at_us.unwrap_or(now_us) + delay_ms as i64 * MS);
@@ -108,17 +116,17 @@ impl Submission {
         Task {
             home: home.map(|home| home.hash as i64).or(idempotency_key.as_deref().map(hash)).unwrap_or(random[0]),
             number: idempotency_key.as_ref().map_or(random[1], scoped),
-            queue: policy.queue.or_else(|| usual.queue.clone()).filter(|queue| queue != DEFAULT_QUEUE),
+            queue: policy.queue.or_else(|| defaults.queue.clone()).filter(|queue| queue != DEFAULT_QUEUE),
             table,
             table_id: home.map(|home| home.table),
             key,
             args: Some(self.args),
             owner,
             at_us: due_us.unwrap_or(0),
-            attempts_max: policy.attempts.or(usual.attempts).unwrap_or(ATTEMPTS_DEFAULT),
-            priority: policy.priority.or(usual.priority).unwrap_or(0),
-            at_most_once: policy.at_most_once.or(usual.at_most_once).unwrap_or(false),
-            timeout_ms: policy.timeout_ms.or(usual.timeout_ms),
+            attempts_max: policy.attempts.or(defaults.attempts).unwrap_or(ATTEMPTS_DEFAULT),
+            priority: policy.priority.or(defaults.priority).unwrap_or(0),
+            at_most_once: policy.at_most_once.or(defaults.at_most_once).unwrap_or(false),
+            timeout_ms: policy.timeout_ms.or(defaults.timeout_ms),
             expires_us: self.expires_ms.map(|after_ms| due_us.unwrap_or(now_us) + after_ms as i64 * MS),
             digest: is_keyed.then(|| xxh3_64_with_seed(self.task.as_bytes(), self.args_digest) as i64),
             remember_s: is_keyed.then(|| self.remember_ms.unwrap_or(REMEMBER_MS_DEFAULT).div_ceil(1_000) as u32),

@@ -5,7 +5,7 @@ use model::ColumnType::{self, BigInt, Boolean, Json, Text, TimestampTz, Varbinar
 use model::table::{TASK_ROWS, TASKS};
 use model::{Column, Distribution, Durability, Engine, Rewrites, RoleId, Table, TableState, TierName, View};
 
-/// The fields of `Task` behind its bucket.
+/// The fields of `Task` after `bucket`.
 const STORED: [(&str, ColumnType); 29] = [
     ("home", BigInt),
     ("number", BigInt),
@@ -60,7 +60,7 @@ pub const SHOWN: &[(&str, ColumnType)] = &[
     ("ended_at", TimestampTz),
 ];
 
-/// What only the submitter and operators read.
+/// The columns that only the submitter and operators may read.
 const PRIVATE: [&str; 5] = ["key", "args", "result", "error", "idempotency_key"];
 
 /// The definition for the catalog. A row's bucket comes from `home` itself and not from a hash of the sharding key, so
@@ -86,7 +86,7 @@ pub fn definition(tier: TierName) -> Table {
     }
 }
 
-/// The view as a user reads it; None for one who may see everything.
+/// The view for the user `reader`; None for a user who may see everything.
 pub fn view(reader: Option<RoleId>) -> View {
     let item = |(name, _): &(&str, ColumnType)| match reader.filter(|_| PRIVATE.contains(name)) {
         Some(reader) => format!("CASE WHEN t.owner = {reader} THEN {} END AS \"{name}\"", expression(name)),

@@ -1,18 +1,18 @@
-//! A task's row.
+//! The stored row of a task, and its states.
 
 use crate::{DEFAULT_QUEUE, Details, Id, SECOND, Token};
 use model::{BucketId, Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-/// How long tasks are kept that a person may want to retry.
+/// The retention time of failed tasks, which a user may want to retry.
 const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND;
-/// What a row takes in memory beside its texts and payloads, with its places in the index and the agenda.
+/// The memory of a row apart from its strings and payloads, including its entries in the primary and in-memory indexes.
 const ROW_BYTES: usize = 128;
-/// A task that was interrupted this often runs alone; after one more time it is taken for the cause.
+/// After this many crashes a task runs alone; after one more it is considered their cause.
 pub(crate) const SUSPECT_STRIKES: u8 = 2;
 
-/// The numbers are stored.
+/// The state of a task's row. The numeric values are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
 pub enum State {
@@ -24,11 +24,11 @@ pub enum State {
     Cancelled = 4,
     Expired = 5,
     Lost = 6,
-    /// A follow-up in the bucket of its cause, until it is in its own: `link` is its id there.
+    /// An undelivered follow-up, stored in the bucket of its cause. `link` is its id at the destination.
     Outgoing = 7,
-    /// No task: the last period of a schedule in `at_us`, and its last task in `link`.
+    /// Not a task: holds the last period of a schedule in `at_us`, and its last task in `link`.
     Cursor = 8,
-    /// No task: a statement of a migration has changed this bucket.
+    /// Not a task: records that a statement of a migration has changed this bucket.
     Receipt = 9,
 }
 
@@ -38,7 +38,7 @@ impl State {
         [Waiting, Running, Done, Dead, Cancelled, Expired, Lost, Outgoing, Cursor, Receipt]
     };
 
-    /// What users read; None for rows that are no tasks.
+    /// The name that users see; None for rows that are not tasks.
     pub fn name(self) -> Option<&'static str> {
         Some(match self {
             State::Waiting | State::Outgoing => "waiting",
@@ -67,15 +67,15 @@ impl TryFrom<u8> for State {
     type Error = &'static str;
 
     fn try_from(number: u8) -> Result<State, Self::Error> {
-        State::ALL.get(usize::from(number)).copied().ok_or("no state has this number")
+        State::ALL.get(usize::from(number)).copied().ok_or("unknown task state number")
     }
 }
 
-/// Who works on a task.
+/// The instance or external worker that runs a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
     pub name: String,
-    /// The incarnation of an instance; None for a worker outside the cluster, whose end nobody sees.
+    /// The incarnation of an instance; None for an external worker, whose death the cluster cannot detect.
     pub incarnation: Option<u64>,
 }
 
@@ -90,17 +90,17 @@ pub struct Task {
     pub name: String,
     /// None for the default queue.
     pub queue: Option<String>,
-    /// As it was named when the task was submitted.
+    /// The table's name at the time of submission.
     pub table: Option<String>,
     /// A MessagePack array.
     pub key: Option<ByteBuf>,
-    /// A MessagePack array; None when it had to make room for the result.
+    /// A MessagePack array; None if it was dropped so that the result fits in the row.
     pub args: Option<ByteBuf>,
-    /// Who submitted the task.
+    /// The user who submitted the task.
     pub owner: RoleId,
-    /// When it arrived at its master, later than all before it.
+    /// The arrival time at its master; later than that of all earlier tasks.
     pub created_us: i64,
-    /// Waiting: when it is due, 0 for at once. Running: the end of its lease. Over: since when.
+    /// Waiting: the due time, 0 for at once. Running: the end of its lease. Finished: the end time.
     pub at_us: i64,
     /// Attempts that have begun.
     pub attempt: u32,
@@ -110,22 +110,22 @@ pub struct Task {
     pub timeout_ms: Option<u64>,
     pub expires_us: Option<i64>,
     pub idempotency_key: Option<String>,
-    /// A fingerprint of handler and arguments, beside an idempotency key.
+    /// A fingerprint of the handler and arguments; set only with an idempotency key.
     pub digest: Option<i64>,
     pub remember_s: Option<u32>,
-    /// The nonce of the token that may end the task.
+    /// The nonce of the token that may finish the task.
     pub nonce: Option<i64>,
     pub worker: Option<String>,
     pub incarnation: Option<u64>,
-    /// How often in a row its process ended while it ran.
+    /// The number of consecutive times that its process died while it ran.
     pub strikes: u8,
     pub result: Option<ByteBuf>,
-    /// Why the last attempt failed.
+    /// The error of the last failed attempt.
     pub error: Option<String>,
-    /// In a follow-up that has arrived: its `Outgoing` row, as long as that may still be there.
+    /// In a delivered follow-up: the id of its `Outgoing` row, while that may still exist.
     pub link_home: Option<i64>,
     pub link_number: Option<i64>,
-    /// The table whose rows the task moves with. Its name may be another table's by now.
+    /// The table whose rows the task moves with. The name in `table` may refer to another table by now.
     pub table_id: Option<TableId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Box<Details>>,
@@ -134,12 +134,14 @@ pub struct Task {
 impl Task {
     /// Errors: `Corrupted`.
     pub fn from_tuple(tuple: &[u8]) -> Result<Task> {
-        rmp_serde::from_slice(tuple).map_err(|error| Error::new(Code::Corrupted, format!("a task's row: {error}")))
+        rmp_serde::from_slice(tuple)
+            .map_err(|error| Error::new(Code::Corrupted, format!("cannot decode a task's row: {error}")))
     }
 
     /// Appends the tuple. Errors: `Internal`, which no task causes.
     pub fn write_tuple(&self, out: &mut Vec<u8>) -> Result<()> {
-        rmp_serde::encode::write(out, self).map_err(|error| Error::internal(format!("a task's row: {error}")))
+        rmp_serde::encode::write(out, self)
+            .map_err(|error| Error::internal(format!("cannot encode a task's row: {error}")))
     }
 
     pub fn id(&self) -> Id {
@@ -165,7 +167,7 @@ impl Task {
         self.details = (details != Details::default()).then(|| Box::new(details));
     }
 
-    /// Attempts that were postponed or interrupted, and so are no failures.
+    /// The number of attempts that were postponed or interrupted, and so do not count as failures.
     pub(crate) fn uncounted(&self) -> u32 {
         self.details.as_ref().map_or(0, |details| details.uncounted)
     }
@@ -175,13 +177,13 @@ impl Task {
         self.state == State::Running && self.details.as_ref().is_some_and(|details| details.is_cancelling)
     }
 
-    /// Of the cursor of a schedule: whether the last period did not run.
+    /// For the cursor of a schedule: whether the last period was skipped.
     pub fn is_skipping(&self) -> bool {
         let progress = self.details.as_ref().and_then(|details| details.progress.as_ref());
         progress.is_some_and(|progress| progress.last_skipped_us > progress.last_run_us)
     }
 
-    /// The table and the key that the task lives beside.
+    /// The table and key that the task is colocated with.
     pub fn place(&self) -> Option<(TableId, &[u8])> {
         Some((self.table_id?, self.key.as_ref()?))
     }
@@ -194,29 +196,29 @@ impl Task {
         self.queue.as_deref().unwrap_or(DEFAULT_QUEUE)
     }
 
-    /// Who has, or last had, the token.
+    /// The worker that holds, or last held, the token.
     pub fn holder(&self) -> Option<Worker> {
         self.worker.clone().map(|name| Worker { name, incarnation: self.incarnation })
     }
 
-    /// Whether it may be what ended its processes, and has to run alone.
+    /// Whether the task is suspected of crashing its processes, and must run alone.
     pub fn is_suspect(&self) -> bool {
         self.strikes >= SUSPECT_STRIKES
     }
 
-    /// When it is too late to begin; None once it has begun.
+    /// The deadline for starting; None once it has started.
     pub fn expiry_us(&self) -> Option<i64> {
         self.expires_us.filter(|_| self.attempt == 0)
     }
 
-    /// Until when a task that is over has to be kept; None when it is mere history.
+    /// The time until which a finished task must be kept; None if it is kept only as history.
     pub fn kept_until_us(&self) -> Option<i64> {
         let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND);
         let has_failed = matches!(self.state, State::Dead | State::Lost);
         remembered.max(has_failed.then_some(FAILED_KEPT_US)).map(|kept| self.at_us + kept)
     }
 
-    /// About what the row takes in memory.
+    /// The approximate memory used by the row.
     pub fn bytes(&self) -> usize {
         let texts = [&self.queue, &self.table, &self.idempotency_key, &self.worker, &self.error];
         let payloads = [&self.key, &self.args, &self.result].into_iter().flatten().map(|bytes| bytes.len());

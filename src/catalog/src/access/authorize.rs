@@ -1,4 +1,5 @@
-//! Authorization of statements: from the rights that one needs, through views and functions, to the tables that it may use.
+//! Authorization of statements. Follows the required privileges through views and functions to the tables that a
+//! statement may use.
 
 use super::{Identity, Object, quoted};
 use crate::state::State;
@@ -6,7 +7,7 @@ use model::access::ADMIN;
 use model::{Code, Error, Need, Result, Rights, RoleId, Table, TableId, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The tables that a statement was authorized for, with the rights that were checked on each.
+/// The tables that a statement was authorized for, with the privileges that were checked on each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permits(BTreeMap<TableId, Rights>);
 
@@ -24,10 +25,10 @@ impl Permits {
     }
 }
 
-/// The roles at one place of a statement.
+/// The roles in effect at one point of a statement.
 #[derive(Clone, Copy)]
 struct Roles<'a> {
-    /// The role whose rights are checked: inside a view, its owner.
+    /// The role whose privileges are checked: inside a view, its owner.
     acting: &'a Identity,
     /// The user, or inside a SECURITY DEFINER function its owner.
     caller: &'a Identity,
@@ -59,7 +60,7 @@ impl Authorization<'_> {
         let inner = match (&object, is_as_owner) {
             (Object::View(_), _) => Roles { acting: &owner, ..roles },
             (_, true) => Roles { acting: &owner, caller: &owner },
-            // A function's owner can replace its body, and must not gain the rights of a view's owner that way.
+            // A function's owner can replace its body, and must not gain the privileges of a view's owner that way.
             (_, false) if owner.is_admin() || owner.has(roles.acting.role) => roles,
             (_, false) => Roles { acting: roles.caller, ..roles },
         };
@@ -75,17 +76,17 @@ impl Authorization<'_> {
 }
 
 impl State {
-    /// Whether a statement may do all that it needs.
+    /// Checks the privileges that a statement needs, without resolving them to tables for the caller.
     ///
     /// Errors: as `authorize`.
     pub fn judge(&self, by: &Identity, needs: &[Need]) -> Result<()> {
         if by.is_admin() { Ok(()) } else { self.authorize(by, needs).map(drop) }
     }
 
-    /// Checks the rights that a statement needs, and returns the tables that they resolve to. A view reads with its
-    /// owner's rights, and so does a function that says so.
+    /// Checks the privileges that a statement needs, and returns the tables that they resolve to. Views and SECURITY
+    /// DEFINER functions use their owner's privileges.
     ///
-    /// Errors: `AccessDenied`; `NoSuchTable`, as nothing is known of rights on what is made a moment later.
+    /// Errors: `AccessDenied`; `NoSuchTable`, because privileges on a table that is created later cannot be checked.
     pub fn authorize(&self, by: &Identity, needs: &[Need]) -> Result<Permits> {
         let mut authorization = Authorization { state: self, permits: Permits::default(), seen: BTreeSet::new() };
         let is_in_schema = |need: &Need| !matches!(&need.on, Target::Routine(name) if self.programs.exports(name));
@@ -104,7 +105,7 @@ impl State {
         }
     }
 
-    /// The rights that a view or a function needs itself, and whether its owner has to hold them.
+    /// The privileges that a view or a function needs itself, and whether its owner must hold them.
     fn needs_within(&self, object: &Object) -> (Vec<Need>, bool) {
         match object {
             Object::View(name) => {
@@ -121,7 +122,7 @@ impl State {
         }
     }
 
-    /// The same for a table that is at hand, whatever it is called by now.
+    /// Checks privileges on an already resolved table, even if it has been renamed since.
     ///
     /// Errors: `AccessDenied`.
     pub fn judge_table(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
@@ -146,7 +147,7 @@ impl State {
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))
     }
 
-    /// Whether a user may call a function of a role or a procedure, or submit it as a task.
+    /// Checks that a user may call a role's function or a procedure, or submit it as a task.
     ///
     /// Errors: `AccessDenied`, `NoSuchFunction`.
     pub fn judge_execute(&self, by: RoleId, name: &str) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Rights on objects: granted, passed on, taken back; and owners.
+//! GRANT and REVOKE of privileges on objects, and changes of ownership.
 
 use super::{Access, Held, Identity, Object, Role, granted_by_another, may_own};
 use crate::op::FORMAT_7;
@@ -16,40 +16,40 @@ impl Held {
     }
 }
 
-/// An object with the rights that a statement is about.
+/// One object of a GRANT or REVOKE, with the privileges concerned.
 struct Aim {
     object: Object,
     rights: Rights,
     target: Target,
-    /// The statement says ALL, so a role that may pass on only some of the rights does that much.
+    /// The statement says ALL, so it applies to whichever privileges the caller may grant.
     is_partial: bool,
 }
 
 impl State {
     /// The objects that a statement names.
     ///
-    /// Errors: `NoSuchTable`, `InvalidStatement` for rights that do not fit.
+    /// Errors: `NoSuchTable`, `InvalidStatement` for privileges that do not apply to the object.
     fn aims(&self, by: &Identity, (named, on): (Rights, &[Target]), is_revoke: bool) -> Result<Vec<Aim>> {
-        let mut aims = Vec::new();
+        let mut resolved = Vec::new();
         for target in on {
-            // ALL is all that there are.
+            // ALL means every privilege that applies to this kind of object.
             let rights = if named == Rights::ALL { target.rights() } else { named };
             let unfit = rights.without(target.rights());
             if !unfit.is_empty() {
-                let message = format!("there is no right to {unfit} on {target}");
-                let hint = format!("there are: {}", target.rights());
+                let message = format!("privilege {unfit} does not apply to {target}");
+                let hint = format!("valid privileges: {}", target.rights());
                 return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
             }
             let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
             for target in self.single_targets(by, target, is_revoke)? {
-                aims.push(Aim { object: self.object(&target)?, rights, target, is_partial });
+                resolved.push(Aim { object: self.object(&target)?, rights, target, is_partial });
             }
         }
-        Ok(aims)
+        Ok(resolved)
     }
 
-    /// The single objects that a target stands for. Grants on a deployed role and on its functions overlap, so REVOKE
-    /// of all of them takes both kinds.
+    /// Expands a target into single objects. Grants on a deployed role and on its functions overlap, so revoking all of
+    /// them removes both kinds.
     ///
     /// Errors: `NoSuchRole`.
     fn single_targets(&self, by: &Identity, target: &Target, is_revoke: bool) -> Result<Vec<Target>> {
@@ -57,7 +57,7 @@ impl State {
             let routines = self.schema.routines.values().filter(move |one| kind.is_none_or(|kind| one.kind == kind));
             routines.map(|routine| Target::Routine(routine.name.clone()))
         };
-        // The functions of deployed roles belong to admin: others' statements about "all" leave them out.
+        // Functions of deployed roles belong to admin, so ALL ROUTINES excludes them for other users.
         let with_programs = self.format >= FORMAT_7 && by.is_admin();
         Ok(match target {
             Target::Database if self.format < FORMAT_7 => Vec::new(),
@@ -94,7 +94,7 @@ impl State {
     ) -> Result<()> {
         let grantees = roles(access, to)?;
         if grantable && grantees.contains(&PUBLIC) {
-            let message = "what everybody has can not be granted WITH GRANT OPTION";
+            let message = "grant options cannot be granted to PUBLIC";
             return Err(Error::new(Code::InvalidStatement, message));
         }
         for aim in self.aims(by, what, false)? {
@@ -125,7 +125,7 @@ impl State {
         let grantees = roles(access, from)?;
         for aim in self.aims(by, what, true)? {
             let own = grantors(access, by, &aim)?;
-            // The owner revokes rights regardless of their grantor: there is no GRANTED BY to do it otherwise.
+            // The owner revokes privileges regardless of their grantor: there is no GRANTED BY to do it otherwise.
             let takes_all = self.format >= FORMAT_7 && acts_for_owner(access, by, &aim.object);
             if takes_all && !option_only && grantees.contains(&PUBLIC) {
                 access.withheld = access.withheld.with(aim.rights.and(aim.object.default_rights()));
@@ -158,7 +158,7 @@ impl State {
         Ok(())
     }
 
-    /// Gives objects to another owner, and with them what the old one granted.
+    /// Changes the owner of objects. The new owner also becomes the grantor of the old owner's grants.
     ///
     /// Errors: `AccessDenied`, `NoSuchRole`, `InvalidStatement`.
     pub(super) fn give(
@@ -170,10 +170,10 @@ impl State {
     ) -> Result<()> {
         let new = access.role(to)?.id;
         if new == PUBLIC {
-            return Err(Error::new(Code::InvalidStatement, "everybody together can not own anything"));
+            return Err(Error::new(Code::InvalidStatement, "PUBLIC cannot own objects"));
         }
         if !by.is_admin() && !by.has(new) {
-            let message = format!("only members of \"{to}\" may give it something to own");
+            let message = format!("only members of \"{to}\" may make it the owner of an object");
             return Err(Error::new(Code::AccessDenied, message));
         }
         let objects: BTreeSet<Object> = objects.into_iter().collect();
@@ -202,11 +202,11 @@ impl State {
     pub(super) fn reassign(&self, access: &mut Access, by: &Identity, from: &[String], to: &str) -> Result<()> {
         for old in roles(access, from)? {
             if !by.is_admin() && !by.has(old) {
-                let message = format!("only members of \"{}\" may give away what it owns", access.name_of(old));
+                let message = format!("only members of \"{}\" may reassign its objects", access.name_of(old));
                 return Err(Error::new(Code::AccessDenied, message));
             }
             if old == ADMIN {
-                let message = "what admin owns is the whole cluster's: name the objects, with ALTER ... OWNER TO";
+                let message = "cannot reassign all objects of admin: name each one with ALTER ... OWNER TO";
                 return Err(Error::new(Code::InvalidStatement, message));
             }
             let owned = access.owners.iter().filter(|(_, owner)| **owner == old).map(|(object, _)| object.clone());
@@ -216,7 +216,7 @@ impl State {
         Ok(())
     }
 
-    /// What an object is called in messages.
+    /// Describes an object for messages.
     pub(super) fn describe(&self, object: &Object) -> String {
         match object {
             Object::Table(id) => match self.schema.table_by_id(*id) {
@@ -239,7 +239,7 @@ impl State {
         }
     }
 
-    /// What a role owns.
+    /// The objects that a role owns.
     pub fn owned_by(&self, role: RoleId) -> Vec<Target> {
         let target = |object: &Object| match object {
             Object::Table(id) => self.schema.table_by_id(*id).map(|table| Target::Table(table.name.clone())),
@@ -260,14 +260,14 @@ impl State {
     }
 }
 
-/// Takes away all grants to these roles, on anything.
+/// Revokes all privileges of these roles on all objects.
 ///
 /// Errors: `AccessDenied`, `NoSuchRole`; `InUse` when they were passed on.
 pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) -> Result<()> {
     for id in roles(access, from)? {
         let name = access.name_of(id).to_owned();
         if !by.is_admin() && !by.has(id) {
-            let message = format!("only members of \"{name}\" may give up its rights");
+            let message = format!("only members of \"{name}\" may revoke all its privileges");
             return Err(Error::new(Code::AccessDenied, message));
         }
         let Some(role) = access.roles.get_mut(&id) else { continue };
@@ -290,7 +290,8 @@ fn acts_for_owner(access: &Access, by: &Identity, object: &Object) -> bool {
     by.is_admin() || by.has(access.owner(object))
 }
 
-/// The roles that are recorded as grantors, each with its part of the rights: the owner, for all who act for it.
+/// The roles to record as grantors, each with its part of the privileges. Admins and members of the owner grant as the
+/// owner.
 ///
 /// Errors: `AccessDenied`.
 fn grantors(access: &Access, by: &Identity, aim: &Aim) -> Result<BTreeMap<RoleId, Rights>> {
@@ -314,13 +315,13 @@ fn grantors(access: &Access, by: &Identity, aim: &Aim) -> Result<BTreeMap<RoleId
     Ok(grantors)
 }
 
-/// What a role itself may pass on.
+/// The privileges that a role holds directly WITH GRANT OPTION.
 fn grantable(access: &Access, role: RoleId, object: &Object) -> Rights {
     let grants = access.roles.get(&role).and_then(|role| role.grants.get(object));
     grants.into_iter().flat_map(BTreeMap::values).fold(Rights::NONE, |rights, held| rights.with(held.grantable))
 }
 
-/// Writes down what one grantor leaves to a role.
+/// Replaces one grantor's grant to a role, and removes it if it is empty.
 fn put(role: &mut Shared<Role>, object: &Object, grantor: RoleId, held: Held) {
     let all = &mut role.make_mut().grants;
     let Some(grants) = all.get_mut(object) else { return };
@@ -333,14 +334,14 @@ fn put(role: &mut Shared<Role>, object: &Object, grantor: RoleId, held: Held) {
     }
 }
 
-/// Rights that were passed on by somebody who may not do so any more go too, or forbid the change.
+/// Revokes dependent grants, whose grantor has lost the grant option.
 ///
 /// Errors: `InUse` without CASCADE.
 fn prune(access: &mut Access, (object, lost, target): (&Object, Rights, &Target), cascade: bool) -> Result<()> {
     for right in lost.each() {
         let owner = access.owner(object);
         let mut valid = BTreeSet::from([owner]);
-        // Whose right goes back to the owner, through others that may pass it on.
+        // Find the roles whose grant option can be traced back to the owner.
         loop {
             let passes = |role: &&Shared<Role>| {
                 let mut grants = role.grants.get(object).into_iter().flatten();
@@ -361,7 +362,7 @@ fn prune(access: &mut Access, (object, lost, target): (&Object, Rights, &Target)
         let found: Vec<(RoleId, Vec<(RoleId, Held)>)> = found.collect();
         if let Some((first, _)) = found.first().filter(|_| !cascade) {
             let message = format!("the right to {right} on {target} was passed on, to \"{}\"", access.name_of(*first));
-            return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE takes that away too"));
+            return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE revokes that too"));
         }
         for (id, orphans) in found {
             let Some(role) = access.roles.get_mut(&id) else { continue };

@@ -1,8 +1,7 @@
-//! Who may do what: users and roles, whom they belong to, what was granted to them and what they own.
+//! Access control: users and roles, their memberships, their privileges and the owners of objects.
 //!
-//! A user is a role that can log in. What a role may do is the union of what was granted to it and to all roles that it
-//! is a member of, through any depth; whoever owns something may do everything with it. `admin` may do everything, and
-//! so may its members.
+//! A user is a role that can log in. A role has the privileges granted to it and to every role that it is a member of,
+//! directly or indirectly. An owner has all privileges on its object. `admin` and its members have all privileges.
 
 mod authorize;
 mod grants;
@@ -26,11 +25,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use authorize::Permits;
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 
-/// Something that rights are granted on and that has an owner.
+/// An object that has an owner and on which privileges are granted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Object {
     Table(TableId),
-    /// A view has no number, and keeps its name as long as it lives.
+    /// A view has no id, and cannot be renamed.
     View(String),
     Sequence(SequenceId),
     Schema,
@@ -44,7 +43,7 @@ pub enum Object {
 }
 
 impl Object {
-    /// The rights that everybody has until they are revoked from PUBLIC.
+    /// The privileges that everybody has until they are revoked from PUBLIC.
     fn default_rights(&self) -> Rights {
         match self {
             Object::Schema => Rights::USAGE,
@@ -54,11 +53,11 @@ impl Object {
     }
 }
 
-/// What one grantor gave to one role.
+/// The privileges that one grantor gave to one role on one object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     pub rights: Rights,
-    /// Those that the role may pass on.
+    /// The subset granted WITH GRANT OPTION.
     pub grantable: Rights,
 }
 
@@ -68,26 +67,27 @@ pub struct Role {
     pub name: String,
     pub can_log_in: bool,
     pub verifier: Option<Verifier>,
-    /// The roles that this one is a member of, by who made it one: whether it may make others members.
+    /// The roles that this one is a member of; for each grantor, whether it was granted WITH ADMIN OPTION.
     pub member_of: BTreeMap<RoleId, BTreeMap<RoleId, bool>>,
-    /// What was granted to this role itself, by grantor.
+    /// The privileges granted directly to this role, by object and grantor.
     pub grants: BTreeMap<Object, BTreeMap<RoleId, Held>>,
     #[serde(default, skip_serializing_if = "Audited::is_none")]
     pub audited: Audited,
 }
 
-/// All users and roles, and the owners of what `admin` does not own.
+/// All users and roles, and the owners of objects that `admin` does not own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     /// The catalog version that last changed anything here.
     pub version: u64,
-    /// The catalog version that last changed who can log in, and how.
+    /// The catalog version that last changed which users can log in, or their credentials.
     pub logins_version: u64,
     pub roles: BTreeMap<RoleId, Shared<Role>>,
     names: Shared<BTreeMap<String, RoleId>>,
     owners: Shared<BTreeMap<Object, RoleId>>,
     id_last: RoleId,
-    /// Which of CONNECT on the database and USAGE on the schema were revoked from PUBLIC. From format 7 on.
+    /// The default privileges (CONNECT on the database, USAGE on the schema) that were revoked from PUBLIC. From format
+    /// 7 on.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     withheld: Rights,
 }
@@ -115,7 +115,7 @@ impl Default for Access {
     }
 }
 
-/// A role and all that it is a member of.
+/// A role together with all roles that it is a direct or indirect member of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub role: RoleId,
@@ -138,7 +138,7 @@ impl Identity {
 }
 
 impl Access {
-    /// Whether nobody has changed anything yet, so that nothing is written down.
+    /// Whether this part still has its initial value, and so is omitted from snapshots.
     pub fn is_untouched(&self) -> bool {
         self.version == 0
     }
@@ -150,12 +150,12 @@ impl Access {
         found.ok_or_else(|| model::error::missing(Code::NoSuchRole, "user or role", name, names))
     }
 
-    /// The role's name, for messages; roles that are gone have none.
+    /// The role's name for messages, or a placeholder if it was dropped.
     pub fn name_of(&self, id: RoleId) -> &str {
         self.roles.get(&id).map_or("a role that is gone", |role| &role.name)
     }
 
-    /// A role with all that it is a member of; `None` when it is gone.
+    /// Resolves a role's memberships; `None` if the role was dropped.
     pub fn identity(&self, id: RoleId) -> Option<Identity> {
         let own = self.roles.get(&id)?;
         let mut roles = BTreeSet::from([id]);
@@ -177,7 +177,7 @@ impl Access {
         self.owners.get(object).copied().unwrap_or(ADMIN)
     }
 
-    /// What it may do with an object.
+    /// The effective privileges of `by` on an object.
     pub fn rights(&self, by: &Identity, object: &Object) -> Rights {
         if by.is_admin() || by.has(self.owner(object)) {
             return Rights::ALL;
@@ -198,7 +198,7 @@ impl Access {
         self.identity(user).is_some_and(|user| self.rights(&user, &Object::Database).has(Rights::CONNECT))
     }
 
-    /// The object's owners and grants are forgotten with it.
+    /// Removes the owner and the grants of a dropped object.
     fn forget(&mut self, object: &Object) {
         if self.owners.contains_key(object) {
             self.owners.make_mut().remove(object);
@@ -218,23 +218,26 @@ impl Access {
         }
     }
 
-    /// What holds for any state that came about by changes.
+    /// Checks the invariants that every change preserves.
     pub(crate) fn check(&self) -> Result<(), String> {
         let ensure = |holds: bool, what: &str| if holds { Ok(()) } else { Err(what.to_owned()) };
         ensure(self.names.len() == self.roles.len(), "roles and their names do not match")?;
         for (id, role) in &self.roles {
-            ensure(role.id == *id && self.names.get(&role.name) == Some(id), "a role has a wrong name or number")?;
-            ensure(role.member_of.keys().all(|of| self.roles.contains_key(of)), "a role is a member of nothing")?;
+            ensure(role.id == *id && self.names.get(&role.name) == Some(id), "a role has a wrong name or id")?;
+            ensure(
+                role.member_of.keys().all(|of| self.roles.contains_key(of)),
+                "a role is a member of an unknown role",
+            )?;
             let grantors = role.grants.values().flat_map(BTreeMap::keys);
-            let makers = role.member_of.values().flat_map(BTreeMap::keys);
-            let is_known = grantors.chain(makers).all(|grantor| self.roles.contains_key(grantor));
-            ensure(is_known, "a right was granted by nobody")?;
+            let role_grantors = role.member_of.values().flat_map(BTreeMap::keys);
+            let is_known = grantors.chain(role_grantors).all(|grantor| self.roles.contains_key(grantor));
+            ensure(is_known, "a grant has an unknown grantor")?;
         }
-        ensure(self.owners.values().all(|owner| self.roles.contains_key(owner)), "something is owned by nobody")
+        ensure(self.owners.values().all(|owner| self.roles.contains_key(owner)), "an object has an unknown owner")
     }
 }
 
-/// What membership in the ready-made roles gives, on what is there and what will be.
+/// The privileges that the predefined roles give on all existing and future objects.
 fn ready_made_rights(by: &Identity, object: &Object) -> Rights {
     let mut rights = Rights::NONE;
     if by.has(READ_ALL) {
@@ -265,7 +268,7 @@ fn sequences_of_defaults(change: &SchemaChange) -> Vec<&String> {
     names.flatten().collect()
 }
 
-/// A name as a statement has to write it.
+/// Quotes an identifier if SQL requires it.
 fn quoted(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
@@ -273,7 +276,7 @@ fn quoted(name: &str) -> String {
 }
 
 impl State {
-    /// The object that a target names, if it names one.
+    /// Resolves a target that names a single object.
     ///
     /// Errors: `NoSuchTable`.
     fn object(&self, target: &Target) -> Result<Object> {
@@ -311,7 +314,7 @@ impl State {
         self.access.name_of(owner.unwrap_or(ADMIN))
     }
 
-    /// Whether a role may make a change of the schema.
+    /// Checks that a role may make a schema change.
     ///
     /// Errors: `AccessDenied`.
     pub(crate) fn authorise_schema(&self, by: RoleId, change: &SchemaChange) -> Result<()> {
@@ -322,7 +325,7 @@ impl State {
             return Err(Error::new(Code::AlreadyExists, format!("the name \"{name}\" belongs to a role")));
         }
         if let SchemaChange::CreateRoutine { routine, .. } = change {
-            // One that is replaced keeps its owner.
+            // A replaced routine keeps its owner.
             let known = self.schema.routines.get(&routine.name);
             let owner = known.map_or(by, |known| self.access.owner(&Object::Routine(known.id)));
             may_own(&self.asker(owner)?, routine)?;
@@ -358,7 +361,7 @@ impl State {
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
-            // Its changes are judged one by one.
+            // Its changes are authorized one by one.
             SchemaChange::Batch { .. } => return Ok(()),
             SchemaChange::DropSequence { name } => Target::Sequence(name.clone()),
             SchemaChange::RenameRoutine { name, .. } | SchemaChange::DropRoutine { name } => {
@@ -368,7 +371,7 @@ impl State {
         self.require_ownership(&by, &on)
     }
 
-    /// Errors: `AccessDenied` naming the owner. What does not exist is for others to say.
+    /// Errors: `AccessDenied`, naming the owner. A missing object passes: later checks report it.
     pub fn require_ownership(&self, by: &Identity, on: &Target) -> Result<()> {
         let Ok(object) = self.object(on) else { return Ok(()) };
         let owner = self.access.owner(&object);
@@ -380,22 +383,22 @@ impl State {
             .with_hint("ask its owner, or become a member of the role that owns it"))
     }
 
-    /// Who asks for a change, by the rights at its place in the log.
+    /// The identity of the user who requested a change, as of this position in the log.
     ///
-    /// Errors: `AccessDenied` when the role is gone.
+    /// Errors: `AccessDenied` when the role was dropped.
     pub fn asker(&self, by: RoleId) -> Result<Identity> {
-        let gone = || Error::new(Code::AccessDenied, "the user was dropped");
-        self.access.identity(by).ok_or_else(gone)
+        let dropped = || Error::new(Code::AccessDenied, "the user was dropped");
+        self.access.identity(by).ok_or_else(dropped)
     }
 
-    /// What a schema change has made belongs to who asked for it.
+    /// Makes the requesting user the owner of the object that a schema change creates.
     pub(crate) fn own_created(&mut self, by: RoleId, change: &SchemaChange) {
         if by == ADMIN {
             return;
         }
         let object = match change {
             SchemaChange::CreateTable { table } => Object::Table(table.id),
-            // One that is replaced stays its owner's.
+            // A replaced view keeps its owner.
             SchemaChange::CreateView { view, .. } if self.schema.views.contains_key(&view.name) => return,
             SchemaChange::CreateView { view, .. } => Object::View(view.name.clone()),
             SchemaChange::CreateSequence { sequence, .. } => Object::Sequence(sequence.id),
@@ -406,23 +409,23 @@ impl State {
         self.access.make_mut().set_owner(object, by);
     }
 
-    /// Forgets who owned what is gone, and who had rights on it.
-    pub(crate) fn disown(&mut self, gone: impl IntoIterator<Item = Object>) {
+    /// Removes the owners and grants of dropped objects.
+    pub(crate) fn disown(&mut self, dropped: impl IntoIterator<Item = Object>) {
         if !self.access.is_untouched() {
-            gone.into_iter().for_each(|object| self.access.make_mut().forget(&object));
+            dropped.into_iter().for_each(|object| self.access.make_mut().forget(&object));
         }
     }
 
-    /// Users, roles and rights as they would be after a change. It works on a copy, so a failure leaves nothing.
+    /// Returns the access state after a change. Works on a copy, so a failure changes nothing.
     ///
-    /// Errors: what the change is refused with.
+    /// Errors: those of the change.
     pub fn access_after(&self, by: RoleId, change: &AccessChange) -> Result<Access> {
         let mut access = Access::clone(&self.access);
         self.carry_out(&self.asker(by)?, change, &mut access)?;
         Ok(access)
     }
 
-    /// Whether the change is a REVOKE that would leave rights in the cluster's format which format 7 takes away.
+    /// Whether the change is a REVOKE that removes fewer privileges in the cluster's format than it would in format 7.
     pub fn is_incomplete_revoke(&self, by: RoleId, change: &AccessChange) -> bool {
         let is_revoke = matches!(change, AccessChange::Revoke { .. } | AccessChange::RevokeRoles { .. });
         if !is_revoke || self.format >= FORMAT_7 {
@@ -432,7 +435,7 @@ impl State {
         self.access_after(by, change).is_ok_and(|now| upgraded.access_after(by, change).ok() != Some(now))
     }
 
-    /// Changes users, roles and rights, as `by` asks.
+    /// Changes users, roles or privileges on behalf of `by`.
     pub(crate) fn change_access(&mut self, by: RoleId, change: &AccessChange, version: u64) -> Changes {
         let mut access = self.access_after(by, change)?;
         if access == *self.access {
@@ -475,7 +478,7 @@ impl State {
     }
 }
 
-/// Errors: `AccessDenied` for a procedure in Lua, which can do anything, and an owner who can not.
+/// Errors: `AccessDenied` if the routine is in Lua, which is unrestricted, and the owner is not an admin.
 fn may_own(owner: &Identity, routine: &Routine) -> Result<()> {
     if routine.language != Language::Lua || owner.is_admin() {
         return Ok(());
@@ -484,7 +487,7 @@ fn may_own(owner: &Identity, routine: &Routine) -> Result<()> {
     Err(Error::new(Code::AccessDenied, message).with_hint("GRANT EXECUTE on it instead"))
 }
 
-/// The error of a REVOKE that would take nothing, because another role is the grantor.
+/// The error for a REVOKE that would have no effect because another role is the grantor.
 fn granted_by_another(access: &Access, what: &str, grantee: RoleId, grantor: RoleId) -> Error {
     let (grantee, grantor) = (access.name_of(grantee), access.name_of(grantor));
     Error::new(Code::AccessDenied, format!("\"{grantee}\" has {what} from \"{grantor}\", so nothing was revoked"))

@@ -1,4 +1,4 @@
-//! Users and roles themselves, and who is a member of whom.
+//! CREATE, ALTER and DROP of users and roles, and role membership.
 
 use super::{Access, Identity, Role, granted_by_another, quoted};
 use crate::op::FORMAT_7;
@@ -10,8 +10,8 @@ use model::{Audited, Code, Error, Result, RoleId, Verifier};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ROLES_MAX: usize = 50_000;
-/// Users that can log in over IPROTO: Tarantool has room for 32 users and roles, and 7 are its own and ours. Those that
-/// were made by hand take room too.
+/// Maximum number of users that can log in over IPROTO. Tarantool allows 32 users and roles, of which it and this
+/// module use 7. Users created directly in Tarantool count too.
 pub const LOGINS_MAX: usize = 25;
 
 /// Names that Tarantool or this module uses for itself.
@@ -30,29 +30,32 @@ fn invalid(message: impl Into<String>) -> Error {
 fn require_admin(by: &Identity, what: &str) -> Result<()> {
     match by.is_admin() {
         true => Ok(()),
-        false => Err(denied(format!("only admin may {what}")).with_hint("GRANT admin TO a user who shall do it too")),
+        false => {
+            Err(denied(format!("only admin may {what}"))
+                .with_hint("use GRANT admin TO ... to allow it for another user"))
+        }
     }
 }
 
 /// Errors: `InvalidStatement`, `AlreadyExists`.
 fn check_new_name(access: &Access, name: &str) -> Result<()> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        return Err(invalid(format!("the name of a user or role has 1 to {NAME_BYTES_MAX} bytes")));
+        return Err(invalid(format!("the name of a user or role must have 1 to {NAME_BYTES_MAX} bytes")));
     }
     if name.chars().any(char::is_control) {
-        return Err(invalid("the name of a user or role has no control characters"));
+        return Err(invalid("the name of a user or role must not contain control characters"));
     }
     if access.names.contains_key(name) {
         return Err(Error::new(Code::AlreadyExists, format!("user or role \"{name}\" exists already")));
     }
     if TAKEN.contains(&name) || RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
         let message = format!("the name \"{name}\" is reserved");
-        return Err(invalid(message).with_hint("names that begin with pg_ and pico_ are for ready-made roles"));
+        return Err(invalid(message).with_hint("names that begin with pg_ and pico_ are reserved for predefined roles"));
     }
     Ok(())
 }
 
-/// Errors: `LimitExceeded` when Tarantool has no room for one more user.
+/// Errors: `LimitExceeded` when Tarantool cannot hold another user.
 fn check_logins(access: &Access) -> Result<()> {
     let takes_room = |role: &&Shared<Role>| {
         role.id >= ROLE_ID_FIRST && role.can_log_in && role.verifier.as_ref().is_some_and(|v| v.chap_sha1.is_some())
@@ -81,8 +84,7 @@ pub(super) fn create(
     if access.roles.len() >= ROLES_MAX {
         return Err(Error::new(Code::LimitExceeded, format!("a cluster has {ROLES_MAX} users and roles at most")));
     }
-    let id =
-        access.id_last.checked_add(ROLE_ID_STEP).ok_or_else(|| Error::internal("the numbers of roles are used up"))?;
+    let id = access.id_last.checked_add(ROLE_ID_STEP).ok_or_else(|| Error::internal("role ids are exhausted"))?;
     access.id_last = id;
     access.names.make_mut().insert(name.to_owned(), id);
     let role = Role {
@@ -98,7 +100,7 @@ pub(super) fn create(
     check_logins(access)
 }
 
-/// Everybody may change their own password; all else is for `admin`.
+/// Users may change their own password; everything else requires `admin`.
 pub(super) fn alter(
     access: &mut Access,
     by: &Identity,
@@ -111,11 +113,11 @@ pub(super) fn alter(
         require_admin(by, "change other users")?;
     }
     if id < ROLE_ID_FIRST && (id != ADMIN || can_log_in == Some(false) || verifier.is_some_and(Verifier::is_empty)) {
-        return Err(denied(format!("\"{name}\" is ready-made: only the password of admin can be changed")));
+        return Err(denied(format!("\"{name}\" is a predefined role: only the password of admin can be changed")));
     }
     if id == ADMIN && verifier.is_some_and(|verifier| verifier.chap_sha1.is_none()) {
-        let message = "admin needs a password for IPROTO, and this is one for other protocols alone";
-        return Err(invalid(message).with_hint("leave USING out"));
+        let message = "admin needs a password for IPROTO, but this password is only for other protocols";
+        return Err(invalid(message).with_hint("omit the USING clause"));
     }
     if let Some(role) = access.roles.get_mut(&id) {
         let role = role.make_mut();
@@ -131,7 +133,7 @@ pub(super) fn set_audit(access: &mut Access, by: &Identity, name: &str, audited:
     require_admin(by, "change what is audited")?;
     let id = access.role(name)?.id;
     if id < ROLE_ID_FIRST && id != ADMIN {
-        return Err(denied(format!("\"{name}\" is ready-made, and nobody logs in by it")));
+        return Err(denied(format!("\"{name}\" is a predefined role that cannot log in")));
     }
     if let Some(role) = access.roles.get_mut(&id) {
         role.make_mut().audited = audited;
@@ -155,13 +157,13 @@ pub(super) fn rename(access: &mut Access, by: &Identity, name: &str, to: &str) -
 
 fn check_changeable(id: RoleId, name: &str) -> Result<()> {
     match READY_MADE.iter().any(|(known, _)| *known == id) {
-        true => Err(denied(format!("\"{name}\" is ready-made and can not be renamed or dropped"))),
+        true => Err(denied(format!("\"{name}\" is a predefined role and cannot be renamed or dropped"))),
         false => Ok(()),
     }
 }
 
 impl State {
-    /// Drops roles with what was granted to them. What they granted stays, as grants of the owner.
+    /// Drops roles and their privileges. Grants that they made remain, with the owner as grantor.
     pub(super) fn drop_roles(
         &self,
         access: &mut Access,
@@ -178,7 +180,7 @@ impl State {
             };
             check_changeable(id, name)?;
             if id == by.role {
-                return Err(invalid("a user can not drop itself"));
+                return Err(invalid("a user cannot drop itself"));
             }
             self.check_owns_nothing(access, id, name)?;
             drop(access, id);
@@ -198,7 +200,7 @@ impl State {
             more => format!(" and {more} more"),
         };
         let shown = owned[..owned.len().min(SHOWN)].join(", ");
-        let message = format!("\"{name}\" can not be dropped: it owns {shown}{more}");
+        let message = format!("\"{name}\" cannot be dropped: it owns {shown}{more}");
         Err(Error::new(Code::InUse, message).with_hint(format!("REASSIGN OWNED BY {} TO ...", quoted(name))))
     }
 }
@@ -230,7 +232,7 @@ fn drop(access: &mut Access, id: RoleId) {
     }
 }
 
-/// Who is written down as having made somebody a member: `admin` for all who may do everything.
+/// The role to record as the grantor of a membership: `admin` for all its members.
 ///
 /// Errors: `AccessDenied`.
 fn maker(access: &Access, by: &Identity, role: &Role) -> Result<RoleId> {
@@ -243,7 +245,7 @@ fn maker(access: &Access, by: &Identity, role: &Role) -> Result<RoleId> {
     };
     let found = std::iter::once(&by.role).chain(&by.roles).find(|id| may_pass_on(id)).copied();
     found.ok_or_else(|| {
-        denied(format!("user \"{}\" may not say who is a member of \"{}\"", access.name_of(by.role), role.name))
+        denied(format!("user \"{}\" may not grant or revoke membership in \"{}\"", access.name_of(by.role), role.name))
             .with_hint(format!("GRANT {} TO ... WITH ADMIN OPTION", quoted(&role.name)))
     })
 }
@@ -258,13 +260,13 @@ pub(super) fn grant(
     for name in roles {
         let role = access.role(name)?.arc();
         if role.id == PUBLIC {
-            return Err(invalid("everybody who can log in belongs to \"public\" already"));
+            return Err(invalid("every user is a member of \"public\" already"));
         }
         let maker = maker(access, by, &role)?;
         for member in to {
             let id = access.role(member)?.id;
             if id == PUBLIC || id == ADMIN {
-                return Err(invalid(format!("\"{member}\" can not be made a member of other roles")));
+                return Err(invalid(format!("\"{member}\" cannot be made a member of other roles")));
             }
             let would_circle = access.identity(role.id).is_some_and(|identity| identity.has(id));
             if would_circle {
@@ -324,7 +326,7 @@ fn forget_empty(access: &mut Access, member: RoleId, of: RoleId) {
     }
 }
 
-/// Memberships that were made by somebody who may not do so any more go too, or forbid the change.
+/// Revokes dependent memberships, whose grantor has lost the admin option.
 ///
 /// Errors: `InUse` without CASCADE.
 fn prune(access: &mut Access, role: &Role, cascade: bool) -> Result<()> {
@@ -348,7 +350,7 @@ fn prune(access: &mut Access, role: &Role, cascade: bool) -> Result<()> {
     if let Some(first) = members.first().filter(|_| !cascade) {
         let member = access.name_of(*first);
         let message = format!("the membership in \"{}\" was passed on, to \"{member}\"", role.name);
-        return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE takes that away too"));
+        return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE revokes that too"));
     }
     for id in members {
         if let Some(member) = access.roles.get_mut(&id) {

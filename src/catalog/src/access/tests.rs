@@ -1,4 +1,4 @@
-//! Grants and memberships against a naive model: a set of facts that is searched from the beginning for each question.
+//! Compares grants and memberships with a naive model: a set of facts that is searched in full for each check.
 
 use crate::tests::{bootstrap, table};
 use crate::*;
@@ -63,7 +63,7 @@ fn user(n: u8) -> String {
     format!("u{}", n % 5)
 }
 
-/// A fact: `by` gave `to` something, which is a right on a table or the membership in a role, perhaps to pass on.
+/// A fact: `by` granted `to` a privilege on a table or membership in a role, perhaps with the grant option.
 type Fact = (RoleId, RoleId, What, bool);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,7 +101,7 @@ impl Naive {
             || self.facts.iter().any(|(_, to, granted, _)| *granted == what && self.is(role, *to))
     }
 
-    /// Who is written down when `by` gives something.
+    /// The grantor to record for a grant by `by`.
     fn grantor(&self, by: RoleId, what: What) -> Option<RoleId> {
         if by == ADMIN || self.is(by, self.root(what)) {
             return Some(self.root(what));
@@ -119,7 +119,7 @@ impl Naive {
         self.facts.insert((by, to, what, option || had));
     }
 
-    /// Keeps what goes back to an owner.
+    /// Keeps only the facts that can be traced back to an owner.
     fn derive(&mut self) {
         let mut kept: BTreeSet<Fact> = BTreeSet::new();
         loop {
@@ -154,7 +154,7 @@ fn change(kind: u8, [to, what, option]: [u8; 3]) -> (AccessChange, What, bool) {
 
 proptest! {
     #[test]
-    fn rights_are_those_of_the_naive_model(steps in proptest::collection::vec(any::<[u8; 5]>(), 1..60)) {
+    fn privileges_match_the_naive_model(steps in proptest::collection::vec(any::<[u8; 5]>(), 1..60)) {
         let mut cluster = Cluster::new();
         let mut naive = Naive { owners: [ADMIN; 2], ..Naive::default() };
         for [kind, by, to, what, option] in steps {
@@ -210,7 +210,7 @@ fn grant(rights: Rights, on: &str, to: &str, grantable: bool) -> AccessChange {
 }
 
 #[test]
-fn a_view_reads_with_the_rights_of_its_owner() {
+fn a_view_reads_with_the_privileges_of_its_owner() {
     let mut cluster = Cluster::new();
     let (owner, reader) = (cluster.id("u0"), cluster.id("u1"));
     let view = View {
@@ -236,7 +236,7 @@ fn a_view_reads_with_the_rights_of_its_owner() {
     cluster.change(ADMIN, grant(Rights::SELECT, "t0", "u0", false)).unwrap();
     assert!(cluster.may(reader, "v", Rights::SELECT));
     assert!(!cluster.may(reader, "t0", Rights::SELECT));
-    // A view of the same name is another one.
+    // A new view with the same name is a different object.
     let drop = SchemaChange::DropView { view: "v".into(), cascade: false };
     assert_eq!(cluster.schema(reader, drop.clone()).unwrap_err().code, Code::AccessDenied);
     cluster.schema(owner, drop).unwrap();
@@ -244,7 +244,7 @@ fn a_view_reads_with_the_rights_of_its_owner() {
 }
 
 #[test]
-fn dropping_a_user_keeps_what_it_granted() {
+fn dropping_a_user_keeps_the_grants_that_it_made() {
     let mut cluster = Cluster::new();
     let (first, second) = (cluster.id("u0"), cluster.id("u1"));
     cluster.change(ADMIN, grant(Rights::SELECT, "t0", "u0", true)).unwrap();
@@ -262,7 +262,7 @@ fn dropping_a_user_keeps_what_it_granted() {
     assert!(cluster.may(second, "t0", Rights::SELECT));
     cluster.create("u0");
     assert_ne!(cluster.id("u0"), first, "a number is never used again");
-    // Owners stay until they own nothing.
+    // An owner cannot be dropped while it owns objects.
     cluster.change(ADMIN, AccessChange::SetOwner { of: Target::Table("t1".into()), to: "u0".into() }).unwrap();
     let error = cluster.change(ADMIN, drop("u0")).unwrap_err();
     assert_eq!(error.code, Code::InUse);
@@ -273,7 +273,7 @@ fn dropping_a_user_keeps_what_it_granted() {
 }
 
 #[test]
-fn what_can_not_be_is_refused() {
+fn invalid_access_changes_are_refused() {
     let mut cluster = Cluster::new();
     let create = |name: &str| AccessChange::CreateRole {
         name: name.into(),

@@ -4,7 +4,7 @@ use crate::work::{RowWork, TableWork};
 use model::program::Step;
 use model::{Check, ColumnType, Index, Program, Table, Value};
 
-/// What something is called until the commit, when its own name may still be another's.
+/// The name of a new object until the commit: a temporary one if another object still has its name.
 fn name(own: &str, id: u32, is_taken: bool) -> String {
     if is_taken { format!("_pico_pending_{id}") } else { own.to_owned() }
 }
@@ -13,7 +13,7 @@ pub(super) fn of_new(table: &Table, is_name_taken: bool) -> TableWork {
     TableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
 }
 
-/// The old definition, held to the conditions of both, with the new columns hidden and the indexes of both.
+/// Builds the interim definition: the old one, plus the new constraints and indexes, and the new columns as hidden.
 pub(super) fn between(before: &Table, after: &Table, is_truncated: bool) -> TableWork {
     let durability = before.durability.max(after.durability);
     let mut table = Table { version: after.version, durability, ..before.clone() };
@@ -59,7 +59,7 @@ pub(super) fn between(before: &Table, after: &Table, is_truncated: bool) -> Tabl
     work
 }
 
-/// NaN has no place in an index. To a program it is the only value that is distinct from itself.
+/// Builds a check that rejects NaN, which cannot be indexed. In a program NaN is the only value distinct from itself.
 fn not_nan(table: &Table, position: usize) -> Option<Check> {
     let column =
         table.columns.get(position).filter(|column| matches!(column.ty, ColumnType::Real | ColumnType::Double))?;

@@ -1,8 +1,9 @@
 //! Schema changes that take effect together or not at all.
 //!
-//! A batch is rehearsed on a copy of the state. What its tables are like afterwards says what masters have to build,
-//! and until they have, each table has an interim definition: the old one to users, with rows that fit the new one too.
-//! The commit makes the same changes again, for good, in one entry of the log.
+//! 1. Prepare runs the batch on a copy of the state. The resulting tables determine the work for masters.
+//! 2. While masters work, each table has an interim definition: users see the old one, but rows must fit the new one
+//!    too.
+//! 3. Commit runs the same changes again on the real state, in one log entry.
 
 mod interim;
 #[cfg(test)]
@@ -17,14 +18,14 @@ use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Columns that the changes of a batch go through together: each change copies and checks all of its table's.
+/// Limit on the columns that a batch processes in total: each change copies and checks all columns of its table.
 const COLUMNS_MAX: usize = 30_000;
 
-/// What the catalog keeps of a pending batch.
+/// The catalog's record of a pending batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Staging {
     by: RoleId,
-    /// The tables that have an interim definition, as they were.
+    /// The original definitions of the tables that have an interim one.
     before: BTreeMap<TableId, Shared<Table>>,
     pub(crate) work: Vec<TableWork>,
     /// Whether all of its changes concern the catalog alone.
@@ -34,14 +35,14 @@ pub struct Staging {
 impl State {
     /// The state as it would be after one change of a batch, for the next one to build on.
     ///
-    /// Errors: what the change would be refused with.
+    /// Errors: those of the change.
     pub fn after(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
         let mut after = self.clone();
         after.make(by, change, 0, self.version + 1)?;
         Ok(after)
     }
 
-    /// Takes one change through both of its phases.
+    /// Prepares and commits one change.
     fn make(&mut self, by: RoleId, change: &SchemaChange, id: SchemaId, version: u64) -> Result<PendingChange> {
         self.authorise_schema(by, change)?;
         let (change, table) = self.complete(change, version)?;
@@ -51,7 +52,7 @@ impl State {
         Ok(self.take_effect(part, version))
     }
 
-    /// The state after all changes, and each of them with its ids.
+    /// Runs the batch on a copy; returns the resulting state, and the changes with their ids.
     fn rehearse(
         &self,
         by: RoleId,
@@ -78,9 +79,9 @@ impl State {
         Ok((after, parts))
     }
 
-    /// Checks a batch and finds its work.
+    /// Validates a batch and computes the work for masters.
     ///
-    /// Errors: those of its changes; `SchemaChanged` when it was made for other definitions; `LimitExceeded`.
+    /// Errors: those of its changes; `SchemaChanged` if it is based on outdated definitions; `LimitExceeded`.
     pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<Staging> {
         self.schema.check_batch(batch)?;
         let (after, parts) = self.rehearse(by, batch, 0, version)?;
@@ -99,7 +100,7 @@ impl State {
         Ok(staging)
     }
 
-    /// Makes all changes of the pending batch, or none; returns them with their ids.
+    /// Applies all changes of the pending batch, or none; returns them with their ids.
     pub(crate) fn commit_batch(
         &mut self,
         pending: &PendingChange,
@@ -115,7 +116,8 @@ impl State {
             let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
             let has_new_key = before.is_some_and(|old| old.primary_key != changed.primary_key);
             if has_new_key {
-                // It has no rows. So it is not served before a master has changed its space.
+                // The table is empty. Marking it truncated keeps it from being served until the master has changed its
+                // space.
                 after.schema.make_mut().truncated.insert(changed.id, pending.id);
             }
             after.schema.make_mut().edit(&changed.name, version, |table| {
@@ -148,7 +150,7 @@ impl Schema {
         self.tables.values().filter(|table| table.version == version).cloned().collect()
     }
 
-    /// Gives other ids to indexes whose keys have changed: the old ones serve while the new ones are built.
+    /// Gives new ids to indexes whose keys changed, so that the old indexes can serve while the new ones are built.
     fn renumber_indexes(&mut self, before: &Table, after: &Table, version: u64) -> Result<()> {
         let mut both = Table { indexes: [&before.indexes[..], &after.indexes].concat(), ..after.clone() };
         for (at, index) in after.indexes.iter().enumerate() {
@@ -173,14 +175,15 @@ impl Schema {
         }
     }
 
-    /// New columns stay, as dropped ones: rows have them. Ids are not given out again: masters take down what has them.
+    /// Undoes an announced batch. New columns stay as dropped ones, because rows may have them. Ids are not reused,
+    /// because masters drop the objects with these ids.
     pub(crate) fn abort_batch(&mut self, staging: &Staging, version: u64) {
         for TableWork { table: built, .. } in &staging.work {
             self.table_id_last = self.table_id_last.max(built.id);
             let Some(before) = staging.before.get(&built.id) else { continue };
             let last = self.index_id_last.entry(built.id).or_default();
             let added = built.indexes.iter().skip(before.indexes.len()).map(|index| index.id);
-            // Ids go round: the last one is the farthest from where they began.
+            // Ids wrap around: the last one is the farthest from the starting point.
             *last = added.max_by_key(|id| (*id <= *last, *id)).unwrap_or(*last);
             self.edit(&before.name, version, |table| {
                 table.checks.clone_from(&before.checks);

@@ -1,4 +1,4 @@
-//! A batch against its changes made one by one.
+//! Compares a batch with the same changes applied one by one.
 
 use crate::access::Identity;
 use crate::tests::{bootstrap, schema_change, table};
@@ -32,7 +32,7 @@ fn with_tables() -> State {
     state
 }
 
-/// What users see of the schema, in the tables whose names pass.
+/// The rows of the `information_schema` tables whose names match.
 fn seen(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
     let tables = system::all().filter(|table| table.schema == system::INFORMATION_SCHEMA && passes(table.name));
     tables.map(|table| table.rows(state, &Identity::admin())).collect()

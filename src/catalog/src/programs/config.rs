@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 
 const BYTES_MAX: usize = 256 << 10;
-/// Stands for a secret.
+/// Shown in place of a secret.
 const HIDDEN: &str = "***";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl Field {
             is_secret: options.flag("secret")?.unwrap_or(false),
         };
         if field.is_secret && field.kind != Kind::String {
-            return Err(Error::new(Code::Config, "a secret has the type string"));
+            return Err(Error::new(Code::Config, "a secret must have type string"));
         }
         field.default.iter().try_for_each(|value| field.check("default", value))?;
         Ok(field)
@@ -72,7 +72,7 @@ impl Field {
             Kind::Array => items(value).is_ok(),
             Kind::Map => entries(value).is_ok(),
         };
-        let error = Error::new(Code::Config, format!("\"{name}\" has to be of the type {}", self.type_name()));
+        let error = Error::new(Code::Config, format!("\"{name}\" must be of type {}", self.type_name()));
         match self.kind {
             _ if fits => Ok(()),
             Kind::String => Err(error.with_hint("put it in quotes")),
@@ -84,12 +84,13 @@ impl Field {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     pub(super) schema: BTreeMap<String, Field>,
-    /// What was set, as MessagePack. Defaults are not here, so that a new version brings its own.
+    /// The explicitly set values, as MessagePack. Defaults are not stored, so that a new version can change them.
     pub(super) given: BTreeMap<String, ByteBuf>,
 }
 
 impl Config {
-    /// This schema with the values of `earlier` that it has fields for, changed by a MessagePack map. Nil resets a value.
+    /// Builds a configuration from this schema, the values of `earlier` that it has fields for, and a MessagePack map
+    /// of changes. Nil resets a value.
     ///
     /// Errors: `Config`, `Argument`, `LimitExceeded`.
     pub fn with(&self, earlier: Option<&Config>, changes: &[u8]) -> Result<Config> {
@@ -107,7 +108,7 @@ impl Config {
             config.given.insert(name.to_owned(), value.to_vec().into());
         }
         config.given.retain(|_, value| !Reader::new(value).is_nil());
-        // What was given as a secret stays one, whatever a later version says.
+        // A value that was set as a secret stays secret, even if a later version does not declare it so.
         for (name, _, value) in earlier.iter().flat_map(|earlier| earlier.values()).filter(|(_, of, _)| of.is_secret) {
             let is_kept = config.given.get(name).is_some_and(|kept| kept == value);
             config.schema.get_mut(name).into_iter().for_each(|field| field.is_secret |= is_kept);
@@ -140,12 +141,12 @@ impl Config {
         self.schema.iter().map(|(name, field)| (name.as_str(), field.type_name())).collect()
     }
 
-    /// The MessagePack map that the role gets.
+    /// The MessagePack map for the role, including secrets.
     pub fn revealed(&self) -> Vec<u8> {
         self.pack(false)
     }
 
-    /// The same for people, without secrets.
+    /// The MessagePack map for display, with secrets masked.
     pub fn shown(&self) -> Vec<u8> {
         self.pack(true)
     }
@@ -160,19 +161,19 @@ impl Config {
         out
     }
 
-    /// A text of the role's without the secrets.
+    /// Masks the secrets in a string that the role produced.
     pub fn scrub(&self, text: &str) -> String {
         let secrets = self.values().filter(|(_, field, _)| field.is_secret);
         let secrets =
             secrets.filter_map(|(.., value)| Reader::new(value).str().ok()).filter(|secret| !secret.is_empty());
         let mut spellings: Vec<String> = secrets.flat_map(spellings).collect();
-        // One may be a part of another.
+        // Longest first: one secret may contain another.
         spellings.sort_by_key(|spelling| std::cmp::Reverse(spelling.len()));
         spellings.iter().fold(text.to_owned(), |text, spelling| text.replace(spelling, HIDDEN))
     }
 }
 
-/// A secret as it is, and within JSON, whose slashes Tarantool escapes.
+/// The forms of a secret: verbatim, and JSON-escaped with and without the escaped slashes that Tarantool writes.
 fn spellings(secret: &str) -> [String; 3] {
     let escapes = [("\\", r"\\"), ("\"", r#"\""#), ("\n", r"\n"), ("\r", r"\r"), ("\t", r"\t")];
     let json = escapes.iter().fold(secret.to_owned(), |text, (plain, escaped)| text.replace(plain, escaped));

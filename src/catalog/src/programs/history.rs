@@ -1,5 +1,5 @@
-//! The migrations that a role has applied, in the order in which they ran. New files extend this history at its end, and
-//! files are undone from its end.
+//! The migrations that a role has applied, in order. New files are appended to this history, and files are undone from
+//! its end.
 
 use super::migration::Migration;
 use super::{Programs, Release, Role};
@@ -8,7 +8,7 @@ use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A version that does not run, or not yet, with the names of the files that were applied for it alone.
+/// A version that failed, was rolled back or is still being deployed, with the files applied only for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Abandoned {
     pub release: Shared<Release>,
@@ -22,7 +22,7 @@ impl Abandoned {
 }
 
 /// The number of a migration, which may have parts: `V1.2__add.sql` has 1 and 2. Those of its folders come first.
-/// None if it has no number, or lies in a folder without one: see `recorded_name`.
+/// None if it has no number, or is in a folder without one: see `recorded_name`.
 pub fn number_of(path: &str) -> Option<Vec<u128>> {
     let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
     let file = first_number(names.next_back()?);
@@ -34,8 +34,8 @@ pub fn number_of(path: &str) -> Option<Vec<u128>> {
     (!number.is_empty()).then_some(number)
 }
 
-/// The name under which a file is recorded. Folders without a number have no part in the order, so they follow the file's
-/// name: `migrations/seed/003_rows.sql` is `migrations/003_rows.sql (in seed)`.
+/// The name under which a file is recorded. Unnumbered folders do not affect the order, so they follow the file's name:
+/// `migrations/seed/003_rows.sql` is `migrations/003_rows.sql (in seed)`.
 pub fn recorded_name(path: &str) -> String {
     let Some(((root, _), (_, file))) = path.split_once('/').zip(path.rsplit_once('/')) else { return path.to_owned() };
     let unnumbered: Vec<&str> = unnumbered_folders(path).collect();
@@ -64,11 +64,11 @@ fn first_number(name: &str) -> Vec<u128> {
     [first].into_iter().chain(more).map_while(|digits| digits.parse().ok()).collect()
 }
 
-/// Checks that the files which have not run can follow those that have. New files may share a number with one another, and
-/// files without a number may come before all others, unless they are copies: a role that has such files, because they were
-/// always accepted, has to be deployable to a new cluster.
+/// Checks that the unapplied files can run after the applied ones. Unless they are copies, new files may share a
+/// number, and unnumbered files may come before all others: earlier releases accepted such roles, so they must stay
+/// deployable to a new cluster.
 ///
-/// Errors: `AlreadyExists` for one that has run under another name, or whose number is taken; `Config`.
+/// Errors: `AlreadyExists` for a file that has run under another name, or whose number is taken; `Config`.
 pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
     let (applied_names, names) = (names_of(applied), names_of(files));
     let mut last = applied.iter().filter_map(|file| Some((number_of(&file.name)?, &file.name))).max();
@@ -118,7 +118,7 @@ impl Programs {
         self.migrated.get(role).map_or(&[], Vec::as_slice)
     }
 
-    /// The migrations that an abandoned version has left beyond the current one, the last first. None during a roll-out.
+    /// The applied migrations of an abandoned version that the current one lacks, last first. Empty during a rollout.
     pub fn extra_migrations<'r>(&self, role: &'r Role) -> Vec<&'r Migration> {
         let Some(abandoned) = role.abandoned.as_ref().filter(|_| role.rollout.is_none()) else { return Vec::new() };
         let is_extra = |file: &&Migration| {
@@ -129,7 +129,7 @@ impl Programs {
         last.map_while(|file| abandoned.release.migration(&file.name)).collect()
     }
 
-    /// The files that a new version is about to apply, or takes over from a version that failed before it.
+    /// Lists the files that a new version is about to apply, or inherits from a failed version before it.
     pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> Abandoned {
         let applied = names_of(self.applied(&role.name));
         let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));
@@ -137,7 +137,7 @@ impl Programs {
         Abandoned { release: release.clone(), files }
     }
 
-    /// Checks that nothing has run after the files that a return to the previous version undoes. Errors: `InUse`.
+    /// Checks that no migration was applied after the files that a rollback would undo. Errors: `InUse`.
     pub fn check_down_order(&self, role: &Role) -> Result<()> {
         let (Some(current), Some(previous)) = (&role.current, &role.previous) else { return Ok(()) };
         let is_undone =
@@ -145,7 +145,7 @@ impl Programs {
         let mut applied = self.applied(&role.name).iter();
         match (applied.find(is_undone), applied.find(|file| !is_undone(file))) {
             (Some(first), Some(later)) => {
-                let message = format!("{} can not be undone while the later {} is applied", first.name, later.name);
+                let message = format!("{} cannot be undone while the later {} is applied", first.name, later.name);
                 Err(Error::new(Code::InUse, message).with_hint("roll back without down, or write a new migration"))
             }
             _ => Ok(()),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_migration_tools_write_them() {
+    fn numbers_are_parsed_in_the_styles_of_common_migration_tools() {
         let cases: [(&str, &[u128]); 10] = [
             ("001_tables.sql", &[1]),
             ("002_2fa.sql", &[2]),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_without_a_number_have_no_part_in_the_order() {
+    fn folders_without_a_number_do_not_affect_the_order() {
         let cases: [(&str, &str, &[u128]); 4] = [
             ("001_a.sql", "001_a.sql", &[1]),
             ("seed/003_a.sql", "003_a.sql (in seed)", &[3]),
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn files_without_a_number_of_their_own_run_unless_they_are_copies_or_late() {
+    fn unnumbered_files_run_unless_they_are_copies_or_out_of_order() {
         let files = [("init", 1), ("seed", 2), ("1_a", 3), ("1_b", 4), ("2_a", 5)];
         assert_eq!(check(&[], &files), "");
         assert_eq!(check(&files[..1], &files), "");

@@ -1,4 +1,4 @@
-//! What a version of a role says of itself: its `role.yaml`, and what its `init.lua` offers.
+//! The description of a version of a role: its `role.yaml`, and the exports of its `init.lua`.
 
 use super::Place;
 use super::config::{Config, Field};
@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tasks::{Policy, Schedule};
 
-/// Functions, tasks and schedules of one role, each.
+/// Limit on the functions, on the tasks and on the schedules of one role.
 const MEMBERS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 63;
-/// Names with a dot behind them mean something else.
+/// These prefixes already have a meaning in qualified names.
 const RESERVED: [&str; 3] = ["picodata", "box", "public"];
 const TIMEOUT_MS_DEFAULT: u64 = 10_000;
 
@@ -31,13 +31,13 @@ pub enum HandlerKind {
 pub struct Handler {
     pub kind: HandlerKind,
     pub has_apply: bool,
-    /// The function in C that is its `compute`.
+    /// The C function that implements `compute`.
     pub native: Option<String>,
     pub policy: Policy,
 }
 
 impl Handler {
-    /// Reads the table of a task, with `true` in the places of functions.
+    /// Parses a task's Lua table, in which each function is replaced by `true`.
     fn read(map: &[u8]) -> Result<Handler> {
         let options = Options::read(Some(map), &[&["run", "compute", "apply"], Policy::OPTIONS])?;
         let has =
@@ -54,7 +54,7 @@ impl Handler {
     }
 }
 
-/// Names of functions, tasks and schedules are whole: `shop.total`.
+/// Names of functions, tasks and schedules are qualified: `shop.total`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     pub name: String,
@@ -63,11 +63,11 @@ pub struct Manifest {
     pub needs: BTreeSet<String>,
     pub config: Config,
     pub schedules: BTreeMap<String, Schedule>,
-    /// How long each step of the life cycle may take.
+    /// The timeout of each lifecycle step.
     pub timeout_ms: u64,
     pub functions: BTreeSet<String>,
     pub tasks: BTreeMap<String, Handler>,
-    /// Those of `start`, `stop`, `configure`, `check` and `validate` that it has.
+    /// The hooks that it defines, out of `start`, `stop`, `configure`, `check` and `validate`.
     pub hooks: BTreeSet<String>,
 }
 
@@ -98,7 +98,7 @@ impl Manifest {
         read().map_err(|error| Error { code: Code::Config, ..error.about("role.yaml") })
     }
 
-    /// Adds what `init.lua` offers: `{functions = {name = true}, tasks = {name = {...}}, hooks = {name, ...}}`.
+    /// Adds the exports of `init.lua`: `{functions = {name = true}, tasks = {name = {...}}, hooks = {name, ...}}`.
     ///
     /// Errors: `Config`.
     pub fn offering(self, offers: &[u8]) -> Result<Manifest> {
@@ -134,6 +134,6 @@ fn check_name(name: &str) -> Result<()> {
     if is_plain && name.len() <= NAME_BYTES_MAX && name.starts_with(|first: char| !first.is_ascii_digit()) {
         return Ok(());
     }
-    Err(Error::new(Code::Config, format!("\"{name}\" is no name"))
+    Err(Error::new(Code::Config, format!("\"{name}\" is not a valid name"))
         .with_hint(format!("use up to {NAME_BYTES_MAX} Latin letters, digits and _, and no digit first")))
 }

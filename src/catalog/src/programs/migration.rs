@@ -1,7 +1,7 @@
-//! How far the migrations of a roll-out are. The Raft leader runs them step by step, and each step runs once:
+//! The progress of a rollout's migrations. The Raft leader runs them step by step, and each step runs exactly once:
 //!
-//! - Every entry that a step proposes carries the script's ticket, and leaves a receipt here as it is applied.
-//! - A new leader first takes a new ticket, which voids what the old one has under way, and then reads the receipt.
+//! - Every entry that a step proposes carries the script's ticket, and records a receipt when it is applied.
+//! - A new leader first takes a new ticket, which invalidates the old leader's proposals, and then reads the receipt.
 
 use super::history::check_order;
 use super::{Archive, Programs, Release, Role, Stage, Trouble};
@@ -16,20 +16,20 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
     pub name: String,
-    /// A hash of its statements up. Those that first ran in format 7 or later are hashed without comments and layout.
+    /// A hash of its up statements. Files that first ran in format 7 or later are hashed without comments and layout.
     pub digest: u64,
     pub has_down: bool,
-    /// Whether its way down has failed in the middle.
+    /// Whether its down part failed midway.
     pub is_half_undone: bool,
 }
 
-/// That the present step has reached the log.
+/// Proof that the current step has reached the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Receipt {
     Applied,
-    /// As this schema change, which may be aborted yet.
+    /// The step is this schema change, which may still be aborted.
     Prepared(SchemaId),
-    /// As rows of a global table at this index of the log, which the table may have refused.
+    /// The step wrote rows of a global table at this log index; the table may have rejected them.
     Rows(u64),
 }
 
@@ -50,22 +50,22 @@ pub struct Script {
     pub archive: Archive,
     pub is_down: bool,
     pub files: Vec<Migration>,
-    /// The file that runs, and its step, from 0.
+    /// The indexes of the running file and its step, from 0.
     pub file: usize,
     pub step: usize,
     pub ticket: u64,
     pub receipt: Option<Receipt>,
-    /// The step at which the file that runs down had failed on its way up: what it undoes may not have been done.
+    /// The step at which the file that is being undone failed. Its down part may undo steps that never ran.
     pub failed_step: Option<usize>,
     older: Older,
 }
 
-/// What a file found there.
+/// The objects that existed before the current file started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Older {
-    /// The numbers of columns.
+    /// The number of columns of each table.
     tables: BTreeMap<TableId, usize>,
-    /// Of views, routines, sequences, indexes and checks.
+    /// The names of views, routines, sequences, indexes and checks.
     names: BTreeSet<String>,
 }
 
@@ -77,7 +77,7 @@ impl Script {
         (!script.files.is_empty()).then_some(script)
     }
 
-    /// The migrations of a version that have not run. Errors: `AlreadyExists` for one that ran with other statements.
+    /// Builds the script of a version's unapplied migrations. Errors: `AlreadyExists` if an applied file has changed.
     pub(super) fn up(state: &State, release: &Release) -> Result<Option<Script>> {
         let migrated = state.programs.migrated.get(&release.manifest.name);
         let known = |file: &Migration| migrated?.iter().find(|known| known.name == file.name);
@@ -88,7 +88,7 @@ impl Script {
         }
         if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
             let error = Error::new(Code::AlreadyExists, format!("{} was undone only in part", file.name));
-            return Err(error.with_hint("replace it with a file of a higher number that fits what is there"));
+            return Err(error.with_hint("replace it with a file of a higher number that matches the current schema"));
         }
         if state.format >= FORMAT_7 {
             check_order(state.programs.applied(&release.manifest.name), &release.migrations)?;
@@ -97,7 +97,7 @@ impl Script {
         Ok(Script::new(state, release.archive, false, files.cloned().collect()))
     }
 
-    /// Undoes these files of a version, in this order. Errors: `Unsupported` for one without a way down.
+    /// Builds a script that undoes these files in this order. Errors: `Unsupported` for a file without a down part.
     pub(super) fn down(state: &State, from: &Release, files: Vec<&Migration>) -> Result<Option<Script>> {
         if let Some(file) = files.iter().find(|file| !file.has_down) {
             let error = Error::new(Code::Unsupported, format!("{} has no part `-- down`", file.name));
@@ -106,7 +106,8 @@ impl Script {
         Ok(Script::new(state, from.archive, true, files.into_iter().cloned().collect()))
     }
 
-    /// Turns round after a failure. Returns the file at which it will have to stop.
+    /// Switches the script to undoing after a failure. Returns the first file that cannot be undone, where it will
+    /// stop.
     fn reverse(&mut self) -> Option<Migration> {
         self.failed_step = (self.step > 0).then_some(self.step);
         self.files.truncate(self.file + usize::from(self.step > 0));
@@ -134,7 +135,8 @@ impl Older {
         }
     }
 
-    /// Whether a change drops or rewrites any of it. The statement that it answers may be one that did not run.
+    /// Whether a change drops or rewrites one of these objects. A down statement may do so if its up statement never
+    /// ran.
     fn is_harmed_by(&self, state: &State, change: &SchemaChange) -> bool {
         use SchemaChange::{AlterTable, DropIndex, DropRoutine, DropTable, DropView, Truncate};
         let table = state.schema.table(change.subject()).ok();
@@ -209,9 +211,9 @@ impl Programs {
 }
 
 impl State {
-    /// The guard of an entry that a migration proposes.
+    /// Checks the guard of an entry that a migration proposes.
     ///
-    /// Errors: `Cancelled` for an old ticket; `InUse` when half a file would be undone beyond its beginning.
+    /// Errors: `Cancelled` for an old ticket; `InUse` if undoing a partly applied file would damage an older object.
     pub(crate) fn check_ticket(&self, role: &str, ticket: u64, op: &Op) -> Result<()> {
         let script = self.programs.roles.get(role).and_then(|role| role.script());
         let script = script.filter(|script| script.ticket == ticket).ok_or_else(overtaken)?;
@@ -222,7 +224,7 @@ impl State {
         }
     }
 
-    /// Notes that such an entry was applied.
+    /// Records that a migration's entry was applied.
     pub(crate) fn write_receipt(&mut self, role: &str, op: &Op) {
         let receipt = match op {
             Op::GlobalWrite { .. } => Receipt::Rows(self.index),

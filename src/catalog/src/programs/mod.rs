@@ -1,6 +1,6 @@
 //! The programs that the cluster runs: roles with their files, labels of instances, queues and schedules.
 //!
-//! "Role" is an application's program here; those of `access` are privilege roles.
+//! A "role" here is a deployed application, not a privilege role as in `access`.
 
 pub mod config;
 pub mod history;
@@ -27,15 +27,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tasks::{QUEUES_MAX, Queue, QueueChange, Schedule};
 
-/// The files of one version of a role, and of all that are kept.
+/// Size limits for the files of one version of a role, and for all stored archives.
 pub const FILES_BYTES_MAX: usize = 16 << 20;
 const ARCHIVES_BYTES_MAX: usize = 68 << 20;
-/// Archives that are being uploaded, or whose upload was given up.
+/// Maximum number of archives whose upload is in progress or was abandoned.
 const UPLOADS_MAX: usize = 8;
 const SCHEDULES_MAX: usize = 1_000;
 const LABELS_BYTES_MAX: usize = 4 << 10;
 
-/// The packed files of a role: their hash, and how many pieces they travel in.
+/// The packed files of a role: their hash, and the number of pieces in which they are uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Archive {
     pub digest: u64,
@@ -47,13 +47,13 @@ pub struct Programs {
     /// The catalog version that last changed anything here.
     pub version: u64,
     pub roles: BTreeMap<String, Shared<Role>>,
-    /// The migrations that have run, by role. They outlive it, as its tables do.
+    /// The applied migrations, by role. Like its tables, they remain after a role is dropped.
     pub migrated: BTreeMap<String, Vec<Migration>>,
     pub queues: BTreeMap<String, Queue>,
-    /// Those of roles are named `role.name`.
+    /// Schedules that belong to a role are named `role.name`.
     pub schedules: BTreeMap<String, Shared<Schedule>>,
     pub labels: BTreeMap<InstanceName, Labels>,
-    /// The option `labels` of each instance's last start.
+    /// The configured `labels` of each instance at its last start.
     pub given_labels: BTreeMap<InstanceName, Labels>,
     archives: BTreeMap<u64, Vec<Shared<ByteBuf>>>,
     /// A pause outlasts changes of the schedule and deploys of its role.
@@ -63,7 +63,7 @@ pub struct Programs {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ProgramChange {
-    /// The piece of an archive with this number, from 0.
+    /// Stores piece number `at` of an archive, counted from 0.
     Upload {
         digest: u64,
         at: usize,
@@ -73,7 +73,7 @@ pub enum ProgramChange {
         name: String,
         change: RoleChange,
     },
-    /// `are_given`: they are the instance's option.
+    /// `are_given`: the labels come from the instance's configuration.
     SetLabels {
         instance: InstanceName,
         labels: Labels,
@@ -83,7 +83,7 @@ pub enum ProgramChange {
         name: String,
         change: QueueChange,
     },
-    /// None drops it.
+    /// Creates or replaces a schedule; None drops it.
     SetSchedule {
         name: String,
         schedule: Option<Box<Schedule>>,
@@ -95,7 +95,7 @@ pub enum ProgramChange {
 }
 
 impl ProgramChange {
-    /// Whether a person has asked for it.
+    /// Whether a user requested the change.
     pub fn is_administrative(&self) -> bool {
         match self {
             ProgramChange::Upload { .. } => false,
@@ -105,7 +105,7 @@ impl ProgramChange {
     }
 }
 
-/// Without configurations and arguments, which may be secret.
+/// Omits configurations and arguments, which may be secret.
 impl fmt::Display for ProgramChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -144,12 +144,12 @@ impl Programs {
         self.role_of(name).is_some_and(|role| role.exported.contains(name))
     }
 
-    /// The handler of a task, in a version that runs or is on its way.
+    /// The handler of a task, in the current version or the one being rolled out.
     pub fn handler(&self, name: &str) -> Option<&Handler> {
         self.role_of(name)?.live().find_map(|release| release.manifest.tasks.get(name))
     }
 
-    /// The manifests of all versions that run or are on their way.
+    /// The manifests of all current versions and those being rolled out.
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
         self.roles.values().flat_map(|role| role.live()).map(|release| &release.manifest)
     }
@@ -159,19 +159,19 @@ impl Programs {
         self.manifests().flat_map(|manifest| &manifest.functions).map(String::as_str).collect()
     }
 
-    /// The functions in C that are the `compute` of tasks.
+    /// The C functions that implement `compute` for tasks.
     pub fn natives(&self) -> BTreeSet<&str> {
         let handlers = self.manifests().flat_map(|manifest| manifest.tasks.values());
         handlers.filter_map(|handler| handler.native.as_deref()).collect()
     }
 
-    /// Errors: `Conflict` when not all of its pieces are here.
+    /// Errors: `Conflict` if some pieces of the archive are missing.
     pub fn pieces(&self, archive: Archive) -> Result<&[Shared<ByteBuf>]> {
         let pieces = self.archives.get(&archive.digest).filter(|pieces| pieces.len() == archive.pieces);
         pieces.map(Vec::as_slice).ok_or_else(|| conflict("the role's files are not in the catalog any more".into()))
     }
 
-    /// The same with the hashes of archives in place of their bytes, for a digest.
+    /// A copy that keeps only the hashes of archives, for the digest.
     pub(crate) fn without_files(&self) -> Programs {
         Programs { archives: self.archives.keys().map(|digest| (*digest, Vec::new())).collect(), ..self.clone() }
     }
@@ -196,7 +196,7 @@ impl Programs {
             return Ok(());
         }
         let message =
-            format!("the present and previous files of all roles have {} MiB at most", ARCHIVES_BYTES_MAX >> 20);
+            format!("the current and previous files of all roles exceed the limit of {} MiB", ARCHIVES_BYTES_MAX >> 20);
         Err(Error::new(Code::LimitExceeded, message).with_hint("keep data in tables, or drop a role"))
     }
 
@@ -247,7 +247,7 @@ impl Programs {
     }
 
     /// Errors: `LimitExceeded` when a version of a role adds schedules, and the cluster would have too many. Other
-    /// roll-outs count with the larger of their versions.
+    /// rollouts count with the larger of their versions.
     fn check_schedule_count(&self, state: &State, manifest: &Manifest) -> Result<()> {
         let count_of = |role: &Role| role.live().map(|release| release.manifest.schedules.len()).max().unwrap_or(0);
         let added =
@@ -262,7 +262,7 @@ impl Programs {
         Err(Error::new(Code::LimitExceeded, message).with_hint("let one schedule submit several tasks as follow-ups"))
     }
 
-    /// Makes the schedules of a role these.
+    /// Replaces the schedules of a role.
     fn set_schedules_of(&mut self, role: &str, schedules: &BTreeMap<String, Schedule>) {
         let is_its = |name: &String| name.split_once('.').is_some_and(|(of, _)| of == role);
         let earlier: BTreeMap<_, _> = self.schedules.extract_if(.., |name, _| is_its(name)).collect();
@@ -274,13 +274,13 @@ impl Programs {
 }
 
 impl State {
-    /// The table that has the name in a schedule now, and the schedule's key.
+    /// Resolves a schedule's table name to the current table id, and returns it with the schedule's key.
     pub fn place_of<'s>(&self, schedule: &'s Schedule) -> Option<(TableId, &'s [u8])> {
         let (table, key) = schedule.submission.place.as_ref()?;
         Some((self.schema.tables.get(table)?.id, key))
     }
 
-    /// The schedules of a role that can not fire because their table was renamed or dropped, each with that table.
+    /// The schedules of a role that cannot fire because their table was renamed or dropped, each with that table.
     pub fn broken_schedules<'s>(&self, role: &'s Role) -> Vec<(&'s str, &'s str)> {
         let schedules = role.current.iter().flat_map(|release| &release.manifest.schedules);
         let tables =
@@ -289,7 +289,7 @@ impl State {
     }
 
     pub(crate) fn change_programs(&mut self, change: &ProgramChange, version: u64) -> Changes {
-        // Worked on beside the state: a change that fails in the middle leaves nothing.
+        // Work on a copy, so that a change that fails midway has no effect.
         let mut programs = Programs::clone(&self.programs);
         match change {
             ProgramChange::Upload { digest, at, bytes } => programs.upload(*digest, *at, bytes),
@@ -307,7 +307,8 @@ impl State {
         Ok(vec![Change::Programs])
     }
 
-    /// After each change of the catalog: seats and roll-outs follow the instances that are online. That needs no leader.
+    /// Adjusts singleton leases and rollouts to the online instances. Runs after every catalog change, so it needs no
+    /// action by the leader.
     pub(crate) fn settle_roles(&mut self) {
         let settled: Vec<Role> = self.programs.roles.values().filter_map(|role| role.settled(self)).collect();
         if !settled.is_empty() {
@@ -317,7 +318,7 @@ impl State {
         }
     }
 
-    /// Takes over changed programs, and forgets the files and the rights of what is gone.
+    /// Stores the changed programs, and removes unused archives and the privileges on dropped roles.
     fn set_programs(&mut self, mut programs: Programs, version: u64) {
         let before = self.programs.arc();
         programs.paused_schedules.retain(|name| programs.schedules.contains_key(name));

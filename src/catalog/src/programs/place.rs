@@ -1,4 +1,4 @@
-//! Where a role's `start` and `compute` run.
+//! Chooses the instances on which a role's `start` and `compute` run, and keeps a singleton role on at most one.
 
 use crate::state::State;
 use crate::topology::Instance;
@@ -16,7 +16,7 @@ pub enum Copies {
     #[default]
     All,
     Masters,
-    /// Never two: see `Tenancy`.
+    /// At most one at any time: see `LeaseWindow`.
     One,
     Count(usize),
 }
@@ -48,7 +48,7 @@ impl Place {
             return Ok(Place { copies, ..Place::default() });
         }
         if Reader::new(value).map_len().is_err() {
-            return Err(Error::new(Code::Argument, format!("it takes a map, or {}", Copies::TAKES)));
+            return Err(Error::new(Code::Argument, format!("expected a map, or {}", Copies::TAKES)));
         }
         let options = Options::read(Some(value), &[&["copies", "tier", "failure_domain", "labels"]])?;
         let map = |name| options.raw(name).map_or(Ok(Labels::new()), texts);
@@ -60,7 +60,7 @@ impl Place {
         })
     }
 
-    /// The instances that it may be on, online or not.
+    /// The instances that match the tier, failure domains and labels, online or not.
     pub(super) fn fitting<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s Instance> {
         let has = |all: Option<&Labels>, wanted: &Labels| {
             wanted.iter().all(|(name, value)| all.and_then(|all| all.get(name)) == Some(value))
@@ -73,22 +73,22 @@ impl Place {
         })
     }
 
-    /// Errors: `Config` when the cluster has too few instances that fit.
+    /// Errors: `Config` when the cluster has too few matching instances.
     pub(super) fn check(&self, state: &State) -> Result<()> {
         let wanted = if let Copies::Count(count) = self.copies { count } else { 1 };
         match self.fitting(state).count() {
             fitting if fitting >= wanted => Ok(()),
             fitting => {
                 let message =
-                    format!("place: {fitting} instances have this tier, domain and labels; it takes {wanted}");
+                    format!("place: {fitting} instances have this tier, domain and labels; the role needs {wanted}");
                 Err(Error::new(Code::Config, message)
                     .with_hint("add instances, or label them with picodata.set_labels"))
             }
         }
     }
 
-    /// The online instances that a role of this name is best on: as far apart as their failure domains allow, and
-    /// otherwise by rendezvous hashing, so that an instance that comes or goes moves few copies.
+    /// Chooses the online instances for a role: spread over failure domains, and otherwise by rendezvous hashing, so
+    /// that adding or removing an instance moves few copies.
     pub(super) fn choose<'s>(&self, state: &'s State, role: &str) -> Vec<&'s Instance> {
         let mut left: Vec<&Instance> = self.fitting(state).filter(|instance| instance.is_online()).collect();
         let master = |of: &Instance| state.topology.replicasets.get(&of.replicaset)?.master.as_ref();
@@ -111,20 +111,20 @@ impl Place {
     }
 }
 
-/// The process that a role with `place: one` is on.
+/// The exclusive right of one process to run a role with `place: one`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
     pub instance: InstanceName,
     pub incarnation: u64,
-    /// The catalog version that gave it.
+    /// The catalog version that granted it.
     pub number: u64,
 }
 
-/// When the holder of a seat may run the role, in milliseconds of its own monotonic clock.
+/// The period in which the holder of a `SingletonLease` may run the role, in milliseconds of its own monotonic clock.
 ///
-/// The holder reads the seat through Raft again and again, and runs for one lease from the beginning of each read. A read
-/// that begins after the seat was given to another sees that. So the other one, who waits a little longer than a lease
-/// from its first read, never meets it.
+/// 1. The holder repeatedly reads the lease through Raft, and may run for `LEASE_MS` from the start of each read.
+/// 2. The lease passes to another instance. Every read that starts later sees that, so the old period is not extended.
+/// 3. The new holder waits slightly longer than `LEASE_MS` after its first read, so the two never run together.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tenancy {
     seat: u64,
@@ -133,12 +133,12 @@ pub struct Tenancy {
 }
 
 impl Tenancy {
-    /// Outlasts an election.
+    /// Longer than a Raft election.
     pub const LEASE_MS: u64 = 2_000;
-    /// For clocks that differ in speed, and for the old holder to stop.
+    /// Allows for clock drift, and for the old holder to stop.
     const MARGIN_MS: u64 = 300;
 
-    /// A read that began at one time and ended at the other has found the seat to be this process's.
+    /// Records that a read from `began_ms` to `now_ms` found this process to be the holder.
     pub fn confirm(&mut self, seat: &Seat, began_ms: u64, now_ms: u64) {
         if std::mem::replace(&mut self.seat, seat.number) != seat.number {
             self.from_ms = now_ms + Self::LEASE_MS + Self::MARGIN_MS;

@@ -1,11 +1,11 @@
-//! A role, and the roll-out of a version of it. Instances take their turns by themselves; the log keeps them in order:
+//! Deployed roles and the rollout of their versions. Instances switch one at a time, and the log orders their turns:
 //!
 //! ```text
-//! Deploy            the version is on its way; the Raft leader runs its migrations
-//! Begin i1          i1 starts it beside the old one
-//! Switched i1       it was healthy for `settle`: i1 gives it new calls
-//! Begin i2, ...     when no online instance is left, it is the current version
-//! Report i2 ...     or: a trouble of the new version, or the end of i2 in its turn, takes all back
+//! Deploy            the rollout starts; the Raft leader runs the migrations
+//! Begin i1          i1 starts the new version beside the old one
+//! Switched i1       it stayed healthy for `settle`: i1 sends new calls to it
+//! Begin i2, ...     once all online instances have switched, it becomes the current version
+//! Report i2 ...     or: the new version fails, or i2 dies during its turn, and the rollout is rolled back
 //! ```
 
 use super::config::Config;
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 const ROLES_MAX: usize = 100;
-/// Versions of a role whose files are remembered by their hashes.
+/// The number of versions of a role whose file hashes are remembered.
 const VERSIONS_MAX: usize = 100;
 
 /// A version of a role as it was deployed.
@@ -46,7 +46,7 @@ impl Release {
     }
 }
 
-/// What went wrong on an instance.
+/// An error of a role on one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trouble {
     /// Such as `start`, or the name of a migration.
@@ -54,7 +54,7 @@ pub struct Trouble {
     pub error: String,
 }
 
-/// Why a roll-out was taken back.
+/// The reason why a rollout was rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub rollout: u64,
@@ -72,7 +72,7 @@ impl fmt::Display for Failure {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// Migrations run, up before the instances, or down after them or after a failure.
+    /// Migrations are running: up before instances switch; down after they have switched, or after a failure.
     Migrating(Script),
     Switching,
 }
@@ -84,26 +84,26 @@ pub struct Rollout {
     pub to: Shared<Release>,
     pub stage: Stage,
     pub settle_ms: u64,
-    /// The instance that tries the version just now, and its incarnation.
+    /// The instance that is trying the version now, and its incarnation.
     pub turn: Option<(InstanceName, u64)>,
     pub switched: BTreeSet<InstanceName>,
-    /// What is migrated down when all have switched.
+    /// The down migrations to run once all instances have switched.
     pub afterwards: Option<Script>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
     pub name: String,
-    /// None until a first roll-out has succeeded.
+    /// None until a first rollout has succeeded.
     pub current: Option<Shared<Release>>,
     pub previous: Option<Shared<Release>>,
     pub rollout: Option<Rollout>,
-    /// Of the last roll-out that is over.
+    /// The failure of the last finished rollout.
     pub failure: Option<Failure>,
     /// The instances on which the current version is unhealthy.
     pub troubles: BTreeMap<InstanceName, Trouble>,
     pub seat: Option<Seat>,
-    /// The functions and tasks of all versions so far: rights on them last as long as the role.
+    /// The functions and tasks of all versions so far. Privileges on them last as long as the role.
     pub exported: BTreeSet<String>,
     /// The last versions that were current, with the hashes of their files.
     versions: Vec<(String, u64)>,
@@ -118,13 +118,13 @@ pub enum RoleChange {
         release: Box<Release>,
         settle_ms: u64,
     },
-    /// Goes to the previous version, or takes back the roll-out that is under way, as asked at this instance.
+    /// Returns to the previous version, or cancels the rollout in progress. `at` is the instance that got the request.
     Rollback {
         down: bool,
         at: InstanceName,
         now_us: i64,
     },
-    /// Holds if the configuration still is `before`.
+    /// Applies only if the configuration is still `before`.
     Configure {
         before: Config,
         config: Config,
@@ -141,7 +141,7 @@ pub enum RoleChange {
         rollout: u64,
         instance: InstanceName,
     },
-    /// The health of a version, by its number.
+    /// Reports the health of the release with this number on an instance.
     Report {
         release: u64,
         instance: InstanceName,
@@ -179,7 +179,7 @@ impl fmt::Display for RoleChange {
 }
 
 impl Role {
-    /// The current version, and the one that is on its way.
+    /// The current version, and the one being rolled out.
     pub fn live(&self) -> impl Iterator<Item = &Shared<Release>> {
         self.current.iter().chain(self.rollout.iter().map(|rollout| &rollout.to))
     }
@@ -200,7 +200,7 @@ impl Role {
         self.rollout.as_ref().zip(self.failure.as_ref()).is_some_and(|(rollout, failure)| failure.rollout == rollout.id)
     }
 
-    /// The roll-out, while instances take their turns.
+    /// The rollout, if it is in the stage where instances switch.
     pub fn switching(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.stage == Stage::Switching)
     }
@@ -211,7 +211,7 @@ impl Role {
         switched.map(|rollout| &rollout.to).or(self.current.as_ref())
     }
 
-    /// The instances on which a version is to be started.
+    /// The instances that should run a version.
     pub fn holders<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
         match release.is_exclusive() {
             true => self.seat.iter().filter_map(|seat| state.topology.instances.get(&seat.instance)).collect(),
@@ -223,19 +223,20 @@ impl Role {
         self.holders(state, release).iter().any(|holder| holder.name == *instance)
     }
 
-    /// Whose turn is next. Those that start the version go first: a bad one is found before anybody serves it.
+    /// The instance whose turn is next. Instances that run the version go first, so that a bad one is found before it
+    /// serves calls.
     pub fn next_turn<'s>(&self, state: &'s State) -> Option<&'s Instance> {
         let rollout = self.switching()?;
         let mut all = self.holders(state, &rollout.to).into_iter().chain(state.topology.instances.values());
         all.find(|instance| instance.is_online() && !rollout.switched.contains(&instance.name))
     }
 
-    /// The troubles of instances that are online.
+    /// The errors on instances that are online.
     pub fn present_troubles(&self, state: &State) -> impl Iterator<Item = (&InstanceName, &Trouble)> {
         self.troubles.iter().filter(|(name, _)| state.topology.instances.get(name).is_some_and(Instance::is_online))
     }
 
-    /// One word for people.
+    /// The role's status as one word, for display.
     pub fn condition(&self, state: &State) -> &'static str {
         match &self.current {
             _ if self.script().is_some() => "migrating",
@@ -248,7 +249,7 @@ impl Role {
         }
     }
 
-    /// The role as it has to be with the instances of this state; None when it is so.
+    /// Updates the rollout and the singleton lease to match the instances in `state`; None if nothing changes.
     pub(super) fn settled(&self, state: &State) -> Option<Role> {
         let mut role = self.switching().and_then(|rollout| match &rollout.turn {
             Some((instance, incarnation)) if !state.topology.is_alive(instance, *incarnation) => {
@@ -265,7 +266,7 @@ impl Role {
         role
     }
 
-    /// The seat stays as long as its process lives and fits.
+    /// Chooses the singleton lease. The holder keeps it as long as its process is alive and matches the placement.
     fn due_seat(&self, state: &State) -> Option<Seat> {
         let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.live());
         let place = &releases.find(|release| release.is_exclusive())?.manifest.place;
@@ -282,7 +283,7 @@ impl Role {
     fn finished(&self, rollout: &Rollout) -> Role {
         let mut role = Role { failure: None, troubles: BTreeMap::new(), ..self.clone() };
         let replaced = role.current.replace(rollout.to.clone());
-        // A second rollback must not bring back what the first one took away.
+        // A second rollback must not restore the version that the first one removed.
         role.previous = replaced.filter(|replaced| replaced.number < rollout.to.number);
         let down = |script| Rollout { stage: Stage::Migrating(script), afterwards: None, ..rollout.clone() };
         role.rollout = rollout.afterwards.clone().map(down);
@@ -302,11 +303,11 @@ impl Role {
         Role { rollout: None, ..self }
     }
 
-    /// Errors: `Conflict` while a roll-out is under way.
+    /// Errors: `Conflict` while a rollout is in progress.
     fn check_at_rest(&self) -> Result<()> {
         let Some(rollout) = &self.rollout else { return Ok(()) };
         let message = format!("version {} of role \"{}\" is being deployed", rollout.to.manifest.version, self.name);
-        Err(conflict(message).with_hint("wait for its end, or take it back with rollback"))
+        Err(conflict(message).with_hint("wait for it to finish, or cancel it with rollback"))
     }
 
     fn roll_out(&mut self, to: Shared<Release>, stage: Stage, settle_ms: u64, id: u64) -> &mut Rollout {
@@ -314,7 +315,7 @@ impl Role {
         self.rollout.insert(Rollout { id, to, stage, settle_ms, turn: None, switched, afterwards: None })
     }
 
-    /// The roll-out with this id, if this instance has the turn; with None, if nobody has.
+    /// Returns the rollout with this id if instance `of` has the turn, or for None if no instance has it.
     fn in_turn(&mut self, id: u64, of: Option<&InstanceName>) -> Result<&mut Rollout> {
         let has_turn = |rollout: &Rollout| rollout.turn.as_ref().map(|(instance, _)| instance) == of;
         let rollout =
@@ -392,7 +393,7 @@ impl Programs {
         self.roles.insert(role.name.clone(), Shared::new(role));
     }
 
-    /// Whether a version can be deployed; returns the migrations that it brings.
+    /// Checks that a version can be deployed; returns its new migrations.
     ///
     /// Errors: `Conflict`, `AlreadyExists`, `NoSuchRole`, `Config`, `LimitExceeded`.
     pub fn check_deploy(&self, state: &State, release: &Release) -> Result<Option<Script>> {
@@ -408,7 +409,8 @@ impl Programs {
         }
         let is_its = |routine: &&String| routine.split_once('.').is_some_and(|(of, _)| of == name);
         if let Some(routine) = state.schema.routines.keys().find(is_its) {
-            let error = Error::new(Code::AlreadyExists, format!("routine \"{routine}\" has a name of this role"));
+            let error =
+                Error::new(Code::AlreadyExists, format!("routine \"{routine}\" uses this role's name as its prefix"));
             return Err(error.with_hint("rename one of the two"));
         }
         self.check_needs(&release.manifest)?;
@@ -424,7 +426,7 @@ impl Programs {
             for needed in manifest.needs.iter().filter(|needed| seen.insert(*needed)) {
                 let path = format!("{path} needs {needed}");
                 if needed == name {
-                    return Err(Error::new(Code::Config, format!("roles need one another in a circle: {path}")));
+                    return Err(Error::new(Code::Config, format!("circular dependency between roles: {path}")));
                 }
                 let Some(role) = self.roles.get(needed).filter(|role| role.current.is_some()) else {
                     let error = Error::new(Code::NoSuchRole, format!("{path}, which is not deployed"));
@@ -461,7 +463,7 @@ impl Programs {
             abandoned.files.extend(beyond.iter().map(|file| file.name.clone()));
         }
         let afterwards = if down { Script::down(state, current, beyond)? } else { None };
-        // A schedule that comes back has no cursor any more, and must not fire its old periods again.
+        // A restored schedule has lost its cursor, and must not fire for its past periods again.
         previous.make_mut().manifest.schedules.values_mut().for_each(|schedule| schedule.since_us = now_us);
         role.roll_out(previous, Stage::Switching, 0, version).afterwards = afterwards;
         Ok(())

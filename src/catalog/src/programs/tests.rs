@@ -1,4 +1,4 @@
-//! Roll-outs, seats and migrations.
+//! Rollouts, singleton leases and migrations.
 
 use super::migration::{Migration, Progress, Receipt};
 use super::*;
@@ -25,7 +25,7 @@ impl Cluster {
         self.enter(Entry::new(op))
     }
 
-    /// Through the bytes of the log and of a snapshot. What is refused changes nothing.
+    /// Applies an entry, checking the encoding of the entry and the snapshot, and that a refused entry changes nothing.
     fn enter(&mut self, entry: Entry) -> Result<u64, Code> {
         let (entry, before) = (Entry::from_bytes(&entry.to_bytes().unwrap(), Format::NEWEST).unwrap(), self.0.digest());
         let result = self.0.apply(self.0.index + 1, &entry).into_result().map_err(|error| error.code);
@@ -104,7 +104,7 @@ pub(crate) fn furnished() -> State {
 }
 
 #[test]
-fn the_holder_goes_first_and_an_instance_that_is_away_is_left_out() {
+fn the_lease_holder_switches_first_and_offline_instances_are_skipped() {
     let mut cluster = Cluster::new();
     let order = cluster.roll_out(1);
     assert_eq!((order.len(), &order[0]), (3, &cluster.role().seat.as_ref().unwrap().instance));
@@ -117,7 +117,7 @@ fn the_holder_goes_first_and_an_instance_that_is_away_is_left_out() {
 }
 
 #[test]
-fn one_instance_has_the_turn_and_its_end_takes_all_back() {
+fn one_instance_switches_at_a_time_and_its_failure_rolls_back() {
     let mut cluster = Cluster::new();
     cluster.roll_out(1);
     cluster.deploy(2, &[]).unwrap();
@@ -139,7 +139,7 @@ fn only_the_files_of_the_last_two_versions_are_kept() {
 }
 
 #[test]
-fn a_leader_that_takes_a_migration_over_finds_the_receipt_and_voids_the_old_ticket() {
+fn a_new_leader_finds_the_migration_receipt_and_invalidates_the_old_ticket() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true)]).unwrap();
     let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().script().unwrap().ticket };
@@ -154,7 +154,7 @@ fn a_leader_that_takes_a_migration_over_finds_the_receipt_and_voids_the_old_tick
 }
 
 #[test]
-fn a_failed_migration_is_undone_as_far_as_there_is_a_way_down() {
+fn a_failed_migration_is_undone_up_to_the_first_file_without_a_down_part() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true), ("2", false), ("3", true), ("4", true)]).unwrap();
     (0..3).for_each(|_| cluster.migrate(Progress::FileDone));
@@ -187,7 +187,7 @@ impl Cluster {
         self.change(RoleChange::Rollback { down, at: "i1".into(), now_us: 0 })
     }
 
-    /// Version 2 runs, and version 3 was taken back after its migration.
+    /// Version 2 runs, and version 3 was rolled back after its migration.
     fn after_failed_upgrade() -> Cluster {
         let mut cluster = Cluster::new();
         cluster.0.format = crate::op::FORMAT_7;
@@ -223,7 +223,7 @@ fn down_may_follow_a_plain_rollback() {
 }
 
 #[test]
-fn no_file_is_undone_below_a_later_one() {
+fn a_file_cannot_be_undone_while_a_later_one_is_applied() {
     let mut cluster = Cluster::after_failed_upgrade();
     cluster.deploy(4, &[("1", true), ("2", true)]).unwrap();
     cluster.roll_back(false).unwrap();

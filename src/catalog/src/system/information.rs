@@ -1,4 +1,4 @@
-//! `information_schema`, as standard SQL has it, with the columns that tools read.
+//! The standard `information_schema`, with the columns that tools read.
 
 use super::objects::{body, columns, default_of, names, returns, tables};
 use super::roles::{memberships, table_privileges};
@@ -281,7 +281,7 @@ fn columns_of(state: &State, table: &Table) -> Rows {
     columns(table).enumerate().map(row).collect()
 }
 
-/// A type by the name that PostgreSQL has for it here.
+/// The name of a type in PostgreSQL's `information_schema`.
 fn standard_type(ty: ColumnType) -> &'static str {
     match ty {
         ColumnType::Boolean => "boolean",

@@ -1,4 +1,4 @@
-//! Instances, replicasets, tiers, buckets and their moves, settings.
+//! System tables for instances, replicasets, tiers, buckets, moves and settings.
 
 use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::settings::Setting;

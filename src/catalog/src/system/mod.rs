@@ -1,5 +1,5 @@
-//! Tables that the system fills: what the catalog says, as rows for queries. Names and definitions are there for all
-//! who log in, the bodies of routines for those who may call them, and verifiers for nobody.
+//! System tables, which show the catalog as rows for queries. Every user sees names and definitions. Routine bodies are
+//! shown only to users who may call them, and password verifiers to nobody.
 
 mod information;
 mod members;
@@ -14,9 +14,9 @@ use crate::state::State;
 use model::{Alteration, Code, ColumnType, Error, Result, SchemaChange, Value};
 pub use programs::{SCHEDULES, schedule_row};
 
-/// What the names of the system's own tables begin with.
+/// The name prefix of system tables.
 pub const PREFIX: &str = "_pico_";
-/// The schema of the tables that standard SQL names.
+/// The schema of the tables that the SQL standard defines.
 pub const INFORMATION_SCHEMA: &str = "information_schema";
 const PUBLIC: &str = "public";
 
@@ -42,7 +42,7 @@ impl SystemTable {
     }
 }
 
-/// The statements that run. The catalog has none of its rows: all instances are asked for them.
+/// The running statements. The rows are collected from all instances, not from the catalog.
 pub const QUERIES: SystemTable = SystemTable::own(
     "_pico_query",
     &[
@@ -67,13 +67,13 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
         .chain(information::TABLES)
 }
 
-/// Whether the system has a table of this name in the schema `public`.
+/// Whether the schema `public` has a system table of this name.
 pub fn is_system_table(name: &str) -> bool {
     all().chain([&QUERIES]).any(|table| table.schema == PUBLIC && table.name == name)
 }
 
 impl State {
-    /// The system's table of a name. What a user called so before the system had it goes first.
+    /// Looks up a system table. A user's older table or view with the same name takes precedence.
     pub fn system_table(&self, schema: &str, name: &str) -> Option<&'static SystemTable> {
         let is_users = || self.schema.tables.contains_key(name) || self.schema.views.contains_key(name);
         let found = all().chain([&QUERIES]).find(|table| table.schema == schema && table.name == name);
@@ -81,7 +81,7 @@ impl State {
     }
 }
 
-/// Errors: `InvalidStatement` for a change that would give something no name, too long a one, or one of the system's.
+/// Errors: `InvalidStatement` if the change would create an empty, too long or reserved name.
 pub fn check_names(change: &SchemaChange) -> Result<()> {
     let name = match change {
         SchemaChange::CreateTable { .. }
@@ -96,7 +96,7 @@ pub fn check_names(change: &SchemaChange) -> Result<()> {
     if !name.starts_with(PREFIX) {
         return Ok(());
     }
-    let message = format!("names that begin with {PREFIX} are the system's own");
+    let message = format!("names that begin with {PREFIX} are reserved for the system");
     Err(Error::new(Code::InvalidStatement, message).with_hint("choose another name"))
 }
 

@@ -1,4 +1,4 @@
-//! Tables, their columns and indexes, views, sequences, procedures and functions.
+//! System tables for tables, columns, indexes, views, sequences, procedures and functions.
 
 use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::access::{Identity, Object};
@@ -194,7 +194,7 @@ pub(super) fn owner(state: &State, object: &Object) -> Value {
     text(state.access.name_of(state.access.owner(object)))
 }
 
-/// The default of a column as SQL writes it; numbers of an identity column are none.
+/// The default of a column as SQL; None for an identity column.
 pub(super) fn default_of(column: &Column) -> Option<String> {
     match &column.generated {
         None => column.default.as_ref().map(Value::to_string),
@@ -209,7 +209,7 @@ fn parameter(parameter: &Parameter) -> String {
     format!("{} {}{default}", parameter.name, parameter.ty)
 }
 
-/// What a routine returns, as its definition says it.
+/// The return type of a routine, as written in its definition.
 pub(super) fn returns(routine: &Routine) -> Option<String> {
     let column = |(name, ty): &(String, ColumnType)| format!("{name} {ty}");
     match &routine.returns {
@@ -221,7 +221,7 @@ pub(super) fn returns(routine: &Routine) -> Option<String> {
     }
 }
 
-/// The body, for those who may call the routine.
+/// The body, if `by` may call the routine.
 pub(super) fn body(state: &State, by: &Identity, routine: &Routine) -> Value {
     let rights = state.access.rights(by, &Object::Routine(routine.id));
     if Rights::EXECUTE.without(rights).is_empty() { text(&routine.body) } else { Value::Null }

@@ -1,4 +1,4 @@
-//! Roles, schedules, queues and tasks.
+//! System tables for deployed roles, schedules, queues and tasks.
 
 use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::programs::Role;
@@ -60,7 +60,7 @@ pub const TABLES: &[SystemTable] = &[
         ],
         |state, _| state.programs.queues.iter().map(|(name, one)| queue(name, one)).collect(),
     ),
-    // Until the first task. From then on a view stands in its place.
+    // An empty placeholder until the first task is submitted. Then a view replaces it.
     SystemTable::own(model::table::TASKS, tasks::table::SHOWN, |_, _| Vec::new()),
 ];
 

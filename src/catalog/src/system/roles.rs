@@ -1,4 +1,4 @@
-//! Users, roles, memberships and rights. What logs a user in is shown to nobody.
+//! System tables for users, roles, memberships and privileges. Credentials are never shown.
 
 use super::{BOOLEAN, NUMBER, Rows, SystemTable, TEXT, number, text};
 use crate::access::{Held, Object, Role};
@@ -50,7 +50,7 @@ pub const TABLES: &[SystemTable] = &[
     ),
 ];
 
-/// Members of roles: role, member, grantor, whether the member may make others members.
+/// Role memberships: role, member, grantor, admin option.
 pub(super) fn memberships(state: &State) -> Rows {
     let mut rows = Vec::new();
     for member in state.access.roles.values() {
@@ -68,8 +68,7 @@ pub(super) fn memberships(state: &State) -> Rows {
     rows
 }
 
-/// The rights of owners on tables and views, and those granted to others: grantor, grantee, table, right, whether it
-/// may be passed on.
+/// Privileges on tables and views, including those of owners: grantor, grantee, table, privilege, grant option.
 pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Rights, bool)> {
     let tables = state.schema.public_tables().map(|table| (Object::Table(table.id), &table.name));
     let views = state.schema.views.keys().map(|name| (Object::View(name.clone()), name));
@@ -87,7 +86,7 @@ pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Ri
     rows
 }
 
-/// One right that somebody gave to a role.
+/// One privilege granted to a role.
 pub(super) struct Grant<'a> {
     pub to: &'a Role,
     pub on: &'a Object,
@@ -105,7 +104,7 @@ pub(super) fn grants(state: &State) -> impl Iterator<Item = Grant<'_>> {
     })
 }
 
-/// Names of objects by what they are.
+/// Maps object ids to names.
 pub(super) struct Names<'a> {
     tables: HashMap<TableId, &'a str>,
     sequences: HashMap<SequenceId, &'a str>,
@@ -123,7 +122,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// What an object is, and its name.
+    /// The kind and the name of an object.
     pub fn of_object<'n>(&'n self, object: &'n Object) -> (&'static str, &'n str) {
         match object {
             Object::Table(id) => ("table", self.tables.get(id).copied().unwrap_or_default()),

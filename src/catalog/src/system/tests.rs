@@ -1,4 +1,4 @@
-//! Every table gives rows that fit its columns, whatever happened to the cluster.
+//! Every system table returns rows that match its columns, in any state of the cluster.
 
 use super::*;
 use crate::Shared;
@@ -40,7 +40,7 @@ fn rows_fit_their_columns() {
 }
 
 #[test]
-fn a_users_table_from_before_goes_first() {
+fn an_older_user_table_shadows_a_system_table() {
     let mut state = State::default();
     for name in ["_pico_table", "tables"] {
         assert!(state.system_table(PUBLIC, name).is_some() == (name == "_pico_table"));

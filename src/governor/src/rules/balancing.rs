@@ -1,4 +1,5 @@
-//! Buckets move from fuller replicasets to emptier ones, a few at a time; then hot ones are exchanged for cool ones.
+//! Moves buckets from fuller replicasets to emptier ones, a few at a time. Then swaps heavily loaded buckets for
+//! lightly loaded ones.
 
 use super::{memory, propose};
 use crate::balance::Balance;
@@ -10,7 +11,7 @@ use sharding::balance::{self, Limits, Route};
 
 /// How long a move waits for a master of its destination.
 const ORPHAN_MS: u64 = 5_000;
-/// Moves whose leftovers one replicaset may have to delete before its next has to wait.
+/// Maximum number of a replicaset's moves that may await cleanup before it starts another.
 const LEFTOVERS_MAX: usize = 64;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
@@ -61,7 +62,7 @@ fn start(view: &View<'_>, tier: &Tier) -> Vec<Step> {
     balance::due(balance.map, &routes, &running, limits, able).into_iter().map(begin).collect()
 }
 
-/// What is left to do when no move for fullness is.
+/// The step to take when sizes need no more moves: finish balancing, or swap buckets to even out the load.
 fn at_rest(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<Upkeep> {
     if !balance.moves.is_empty() || !balance.parties().all(|at| balance.scales.holders[at].is_able) {
         return None;

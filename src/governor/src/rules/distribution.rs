@@ -1,5 +1,5 @@
-//! The first distribution of a tier's buckets: all to the first replicaset that has a master, at once, so that a cluster
-//! can be used as soon as it has one instance. Moves spread them when others come; without tables that takes one step.
+//! The first distribution of a tier's buckets. All go at once to the first replicaset with a master, so that a cluster
+//! is usable as soon as it has one instance. Moves spread them when others join; without tables that takes one step.
 
 use super::propose;
 use crate::{Step, View};
@@ -16,10 +16,11 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     view.state.topology.tiers.values().filter_map(step).collect()
 }
 
-/// A dropped tier has no tables, but may still have follow-ups of tasks to deliver.
+/// Drops the buckets of a dropped tier once it is empty. It has no tables, but may still have follow-up tasks to
+/// deliver.
 fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
     let is_empty = |name: &ReplicasetName| {
-        view.survey.masters.get(name).is_some_and(|census| census.version >= tier.version && census.row_bytes == 0)
+        view.survey.masters.get(name).is_some_and(|report| report.version >= tier.version && report.row_bytes == 0)
             || view.state.topology.members(name).all(|member| view.has_lapsed(member))
     };
     let op = Op::Upkeep(Upkeep::Abandon(tier.name.clone()));

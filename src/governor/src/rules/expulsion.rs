@@ -1,6 +1,5 @@
-//! An instance that was asked to leave leaves when it is not needed any more: it does not vote, is no master, and its
-//! replicaset has other members in sync or no buckets left. The other rules see to all of that; this one takes the last
-//! steps.
+//! Finishes an expulsion once the instance is no longer needed: it is neither a voter nor a master, and its replicaset
+//! has other in-sync members or no buckets. Other rules bring that about; this one takes the last steps.
 
 use super::{propose, propose_for};
 use crate::arrangement::Arrangement;
@@ -17,7 +16,7 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let replicaset = view.state.topology.replicasets.get(&instance.replicaset)?;
     let needed = view.state.needs(&replicaset.name);
     let is_draining = view.state.topology.is_draining(&replicaset.name);
-    // Rows keep all their copies until they have left.
+    // Keep all copies until the rows have moved away.
     let is_copy = is_draining && instance.is_online() && replicaset.in_sync.contains(&instance.name);
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
     if view.raft.voters.contains(&instance.raft_id)
@@ -26,13 +25,13 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     {
         return None;
     }
-    // The deposed master may still serve until another is named; one that is gone from the catalog is not listened to
-    // any more.
+    // The deposed master may serve until another is named, and the leader stops polling an instance once it is
+    // expelled.
     if replicaset.master.is_none() && replicaset.deposed.as_ref() == Some(&instance.name) && !alone {
         return None;
     }
     if replicaset.master.as_ref() == Some(&instance.name) {
-        // While it answers and others stay, the rule on masters waits for one of them to hand over to.
+        // While it is online and other members stay, the `masters` rule waits for one of them to take over.
         let (name, term) = (replicaset.name.clone(), replicaset.master_term + 1);
         let abdicate = Op::SetMaster { replicaset: name, term, master: None, kept: None };
         return (alone && (is_draining || !instance.is_online())).then(|| propose_for(view, replicaset, abdicate));
@@ -42,8 +41,8 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     Some(propose(view, op, Part::Instance(name)))
 }
 
-/// Why a member in sync stays for now: until a spare has its rows. Without a spare it goes, unless writes need it or its
-/// tier says where copies are to be.
+/// Explains why an in-sync member cannot leave yet: a spare must copy its rows first. Without a spare it may leave,
+/// unless `min_in_sync` or the tier's `apart` requires it.
 pub(crate) fn succession(view: &View<'_>, leaver: &Instance) -> Option<Why> {
     let tier = view.state.topology.tiers.get(&leaver.tier)?;
     let arrangement = Arrangement::of(view, tier);
@@ -60,9 +59,10 @@ pub(crate) fn succession(view: &View<'_>, leaver: &Instance) -> Option<Why> {
     }
     let place = tier.policy.apart.iter().find_map(|domain| leaver.failure_domain.get_key_value(domain));
     match place.filter(|_| is_short) {
-        Some((domain, value)) => {
-            Some(Err(format!("tier \"{}\" has nobody else in {domain}={value}; start an instance there", tier.name)))
-        }
+        Some((domain, value)) => Some(Err(format!(
+            "tier \"{}\" has no other instance in {domain}={value}; start an instance there",
+            tier.name
+        ))),
         None => (group.crew.len() < view.state.min_in_sync(group.replicaset))
             .then(|| Err(format!("{} would fall below min_in_sync; start another instance", leaver.replicaset))),
     }

@@ -1,5 +1,4 @@
-//! The cluster's format: raised once all instances that belong to the cluster, offline ones too, were heard with a build
-//! that reads the next one.
+//! Raises the cluster's format once every instance, including offline ones, has reported a build that reads it.
 
 use crate::{Step, View};
 use catalog::{Entry, Guard, InstanceState, Op};
@@ -7,7 +6,7 @@ use catalog::{Entry, Guard, InstanceState, Op};
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let state = view.state;
     let members = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
-    // What was heard before an instance's last start may be of another build.
+    // A report from before an instance's last start may come from another build.
     let reads = members.map(|instance| view.observed(instance).map_or(state.format, |observed| observed.reads));
     match reads.min() {
         Some(format) if format > state.format => {

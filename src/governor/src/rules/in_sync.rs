@@ -1,13 +1,16 @@
-//! The in-sync set: replicas that keep up are added, those that are offline, or answer but do not acknowledge writes,
-//! are removed, so that writes go on.
+//! Maintains the in-sync set. Adds replicas that have caught up, and removes those that are offline or do not
+//! acknowledge writes, so that writes can continue.
 //!
-//! Only while the master is heard: when it is lost together with a replica, and that is noticed first, the replica has
-//! every write that was acknowledged, and may have to take over.
+//! The set changes only while the master responds. If the master and a replica fail together and the replica's failure
+//! is noticed first, the replica still has every acknowledged write and may have to take over.
 //!
-//! Never below `min_in_sync`: writes then wait for the members that are missing. A member is added when three agree on
-//! what it is now: the master, which has waited for it since it came to be so, and says so knowing who is in sync; the
-//! member itself, which has seen its present part in the cluster, has not diverged and follows the master of this term;
-//! and the catalog, which refuses otherwise.
+//! The set never shrinks below `min_in_sync`: writes then wait for the missing members. Adding a member takes three
+//! confirmations:
+//!
+//! 1. The master, knowing the current in-sync set, reports that it has waited for the member since the member's record
+//!    last changed.
+//! 2. The member reports that it has applied its latest records, has not diverged, and follows the master of this term.
+//! 3. The catalog checks that the member's record is still unchanged.
 
 use super::propose_for;
 use crate::{Step, View};
@@ -50,12 +53,12 @@ fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
 /// Whether a member that is not in sync can be added to the in-sync set.
 fn keeps_up(view: &View<'_>, replicaset: &Replicaset, master: &Instance, member: &Instance) -> bool {
     let term = replicaset.master_term;
-    // A promise from when the member was in sync says nothing about now: the master may have gone on without it since.
+    // Ignore a report from when the member was last in sync: the master may have continued without it since.
     let in_step = view.current(master).and_then(|observed| observed.in_step.as_ref());
     let waits_for_it = in_step
         .is_some_and(|in_step| in_step.term == term && in_step.members.get(&member.name) == Some(&member.version));
-    let says_so = view.current(member).is_some_and(|observed| {
+    let is_following = view.current(member).is_some_and(|observed| {
         !view.is_stray(member) && observed.follows.as_ref().is_some_and(|follows| follows.term == term)
     });
-    waits_for_it && says_so
+    waits_for_it && is_following
 }

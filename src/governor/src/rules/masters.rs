@@ -1,20 +1,20 @@
-//! Masters: every replicaset has one that is online and stays.
+//! Failover and switchover: gives every replicaset a master that is online and not leaving.
 //!
-//! A change of master goes by steps, each of which the next leader can take up:
-//! 1. the catalog begins a new term without a master;
-//! 2. the members in sync that are online stop following the old master and say which rows they have;
-//! 3. once the old master knows, or has no lease any more, the one that has most becomes master of the term, and the
-//!    catalog keeps with which rows, as the switch point: a member that has others has diverged.
+//! A change of master has three steps, and a new leader can resume at any of them:
+//! 1. The catalog begins a new term without a master.
+//! 2. The online in-sync members stop following the old master and report their vector clocks.
+//! 3. Once the old master has confirmed the change or its lease has expired, the most up-to-date member becomes master.
+//!    The catalog records its vector clock as the switch point: a member with rows beyond it has diverged.
 //!
-//! A master that is online hands over: it is heard first, and since it takes no writes any more, the others get the chance to
-//! reach what it has before they stop following it. Then all have the same, nothing is left behind, and any of them
-//! can go on. If they do not reach it in time, the old master has most and is the new one too.
+//! If the old master is online, it is fenced first. It then takes no writes, and the others can catch up with it before
+//! they stop following it. All then have the same rows, and any of them can be master. If they do not catch up in time,
+//! the old master is the most up-to-date and becomes master again.
 //!
-//! A write is acknowledged when all members in sync have it, so any of them has all acknowledged writes; the one that
-//! has most loses the least of the others too. Those that are leaving come last. With no member in sync online, the
-//! replicaset waits for one. Those whose disk is full are no heirs: they could not even write down that they are. When
-//! all members in sync were heard, the rows that all of them have are acknowledged, though the old master may not have
-//! heard so of the last ones.
+//! A write is acknowledged when all in-sync members have it, so each of them has all acknowledged writes; the most
+//! up-to-date one also loses the fewest unacknowledged ones. Members that are leaving are chosen last, and those with a
+//! full disk never, because they could not even record the change. If no in-sync member is online, the replicaset waits
+//! for one. If all in-sync members have reported, the rows that all of them have count as acknowledged, even if the old
+//! master had not yet received the last confirmations.
 
 use super::propose_for;
 use crate::{Step, View};
@@ -35,33 +35,33 @@ fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     }
 }
 
-/// A new replicaset: the member that joined first made its data, so it is the master.
+/// Chooses the first master of a new replicaset: the member that joined first, because it created the data.
 fn crown_first(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     let first = view.state.topology.members(&replicaset.name).min_by_key(|member| member.raft_id)?;
     first.is_online().then(|| set_master(view, replicaset, replicaset.master_term + 1, Some((first, None))))
 }
 
-/// A master that is offline, or whose disk is full, goes when another can take over; one that is leaving, when that one stays;
-/// one that was asked to hand over, when that is the one it was asked for.
+/// Begins a term without a master if a suitable successor exists: any, if the master is offline or its disk is full;
+/// one that stays, if the master is leaving; the requested one, for a switchover.
 fn depose(view: &View<'_>, replicaset: &Replicaset, master: &InstanceName) -> Option<Step> {
     let present = view.state.topology.instances.get(master)?;
-    let replaces = |heir: &Instance| {
-        let is_wanted = replicaset.heir.as_ref() == Some(&heir.name);
+    let replaces = |candidate: &Instance| {
+        let is_wanted = replicaset.heir.as_ref() == Some(&candidate.name);
         let is_lost = !present.is_online() || view.is_full(present);
-        heir.name != *master && (is_lost || (!present.stays() && heir.stays()) || is_wanted)
+        candidate.name != *master && (is_lost || (!present.stays() && candidate.stays()) || is_wanted)
     };
     let deposed = heirs(view, replicaset).any(replaces);
     deposed.then(|| set_master(view, replicaset, replicaset.master_term + 1, None))
 }
 
-/// A term without a master: hear the members in sync, then take the best.
+/// In a term without a master, fences the in-sync members and then chooses the best of them.
 fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     if view.state.topology.is_draining(&replicaset.name) && !view.state.needs(&replicaset.name) {
-        return None; // The replicaset leaves and owns no bucket: there is nothing left to be master of.
+        return None; // The replicaset is leaving and owns no buckets, so it needs no master.
     }
     let term = replicaset.master_term;
-    let fenced = |heir: &Instance| view.observed(heir)?.fenced.as_ref().filter(|fenced| fenced.term == term);
-    let unheard: Vec<&Instance> = heirs(view, replicaset).filter(|heir| fenced(heir).is_none()).collect();
+    let fenced = |candidate: &Instance| view.observed(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term);
+    let unfenced: Vec<&Instance> = heirs(view, replicaset).filter(|candidate| fenced(candidate).is_none()).collect();
     let deposed = replicaset.deposed.as_ref().and_then(|name| view.state.topology.instances.get(name));
     let fence = |members: &[&Instance], reach: Option<&Vclock>| Step::Fence {
         replicaset: replicaset.name.clone(),
@@ -69,32 +69,32 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
         instances: members.iter().map(|member| member.name.clone()).collect(),
         reach: reach.cloned(),
     };
-    let giver = deposed.filter(|deposed| heirs(view, replicaset).any(|heir| heir.name == deposed.name));
-    if giver.is_some_and(|giver| view.answers(giver).is_none()) {
-        return None; // A new leader: whether it can hand over is not known yet.
+    let old_master = deposed.filter(|deposed| heirs(view, replicaset).any(|candidate| candidate.name == deposed.name));
+    if old_master.is_some_and(|old_master| view.answers(old_master).is_none()) {
+        return None; // A new leader does not know yet whether the old master responds.
     }
-    match giver.filter(|giver| view.can_ask(giver)) {
-        Some(giver) if fenced(giver).is_none() => return Some(fence(&[giver], None)),
-        Some(giver) if !unheard.is_empty() => {
-            return Some(fence(&unheard, fenced(giver).map(|fenced| &fenced.kept.clock)));
+    match old_master.filter(|old_master| view.can_ask(old_master)) {
+        Some(old_master) if fenced(old_master).is_none() => return Some(fence(&[old_master], None)),
+        Some(old_master) if !unfenced.is_empty() => {
+            return Some(fence(&unfenced, fenced(old_master).map(|fenced| &fenced.kept.clock)));
         }
-        None if !unheard.is_empty() => return Some(fence(&unheard, None)),
+        None if !unfenced.is_empty() => return Some(fence(&unfenced, None)),
         _ => {}
     }
     if deposed.is_some_and(|deposed| view.may_serve(deposed)) {
         return None;
     }
-    let heard: Vec<(&Instance, &Kept)> =
-        heirs(view, replicaset).filter_map(|heir| Some((heir, &fenced(heir)?.kept))).collect();
-    let (best, kept) = heard.iter().copied().min_by_key(|(heir, kept)| {
-        let is_wanted = replicaset.heir.as_ref() == Some(&heir.name);
-        let is_deposed = replicaset.deposed.as_ref() == Some(&heir.name);
-        (!heir.stays(), Reverse(kept.clock.total()), !is_wanted, is_deposed, heir.raft_id)
+    let reported: Vec<(&Instance, &Kept)> =
+        heirs(view, replicaset).filter_map(|candidate| Some((candidate, &fenced(candidate)?.kept))).collect();
+    let (best, kept) = reported.iter().copied().min_by_key(|(candidate, kept)| {
+        let is_wanted = replicaset.heir.as_ref() == Some(&candidate.name);
+        let is_deposed = replicaset.deposed.as_ref() == Some(&candidate.name);
+        (!candidate.stays(), Reverse(kept.clock.total()), !is_wanted, is_deposed, candidate.raft_id)
     })?;
     let mut kept = kept.clone();
     let min = view.state.min_in_sync(replicaset);
-    if heard.len() == replicaset.in_sync.len() && heard.len() >= min {
-        kept.shared = heard.iter().fold(kept.clock.clone(), |shared, (_, other)| shared.shared(&other.clock));
+    if reported.len() == replicaset.in_sync.len() && reported.len() >= min {
+        kept.shared = reported.iter().fold(kept.clock.clone(), |shared, (_, other)| shared.shared(&other.clock));
     }
     Some(set_master(view, replicaset, term, Some((best, Some(&kept)))))
 }
@@ -105,7 +105,7 @@ fn heirs<'a>(view: &'a View<'_>, replicaset: &'a Replicaset) -> impl Iterator<It
     members.filter(|member| member.is_online() && replicaset.in_sync.contains(&member.name) && !view.is_full(member))
 }
 
-/// The master, if there is to be one, and with which rows it takes over.
+/// The new master, if any, and the rows that it starts with.
 type Chosen<'a> = Option<(&'a Instance, Option<&'a Kept>)>;
 
 fn set_master(view: &View<'_>, replicaset: &Replicaset, term: u64, chosen: Chosen<'_>) -> Step {

@@ -1,4 +1,4 @@
-//! The catalog knows the `memtx_memory` of each instance, so that weights stay as they are while one is offline.
+//! Records each instance's `memtx_memory` in the catalog, so that weights do not change while it is offline.
 
 use super::propose;
 use crate::{Step, View};

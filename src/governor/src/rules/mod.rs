@@ -1,5 +1,5 @@
-//! The rules, most urgent first; one file each. A rule returns the steps it wants, in the order it wants them; what it
-//! chooses among is ordered by a score that ends in an id, so that every leader chooses alike.
+//! The governor's rules, one per file, most urgent first. A rule returns its steps in order of preference. Candidates
+//! are ranked by a score that ends in an id, so that every leader makes the same choice.
 
 mod balancing;
 mod distribution;
@@ -33,11 +33,11 @@ pub(crate) const URGENT: &[(&str, Rule)] = &[
     ("memory", memory::steps),
 ];
 
-/// These weigh whole tiers, and no answer of an instance makes them urgent.
+/// These rules evaluate whole tiers, and no report from an instance makes them urgent.
 pub(crate) const PLACING: &[(&str, Rule)] =
     &[("staffing", staffing::steps), ("seating", seating::steps), ("balancing", balancing::steps)];
 
-/// A proposal that holds while the part is as it was planned on.
+/// A proposal that applies only if `part` is unchanged since planning.
 fn propose(view: &View<'_>, op: Op, part: Part) -> Step {
     let version = view.state.version_of(&part);
     Step::Propose(Box::new(Entry::guarded(op, Guard::Part { part, version })))

@@ -1,7 +1,8 @@
-//! Replication is a star: replicas follow the master, and the master follows none.
+//! Configures replication as a star: replicas follow the master, and the master follows nobody.
 //!
-//! Every replica is set up again in every term, so that it first checks whether it has diverged. Not while a term has
-//! no master: its members have just stopped following the old one. The master sees to itself, before it takes writes.
+//! Every replica is reconfigured in every term, so that it first checks whether it has diverged. Nothing is configured
+//! while a term has no master, because the members have just been fenced. The master configures itself before it
+//! accepts writes.
 
 use crate::{Follows, Step, View};
 use catalog::{Instance, Replicaset};

@@ -1,5 +1,5 @@
-//! The pending schema change: all masters carry it out, then the replicas that are online have seen it, then it is
-//! committed. It is aborted when a master reports that it can not be done, or when its time is over.
+//! Drives the pending schema change: all masters apply it, the online replicas receive it, and then it is committed. It
+//! is aborted if a master reports a failure or it times out.
 
 use super::propose;
 use crate::{Step, View};
@@ -23,7 +23,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
         return vec![Step::ApplySchema { id, instances: masters }];
     }
     let replicas = behind(view, pending, |i| i.is_online() && !is_excused(view, &i.replicaset));
-    // A replica that is asked before its master has checked the rows would count as done when it takes over.
+    // A replica that reported before its master had checked the rows would count as done if it became master.
     let have_masters =
         view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_excused(view, name));
     if have_masters && !replicas.is_empty() {
@@ -35,13 +35,14 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     vec![]
 }
 
-/// Spares and witnesses without a master hold no change up: they have no rows to check, and conform when they are back.
+/// Whether a change need not wait for a masterless replicaset of spares or witnesses. It has no rows to check, and
+/// catches up when it returns.
 fn is_excused(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
     let has_no_rows = || !view.state.placement.owns_any(replicaset) || view.state.topology.is_vacant(replicaset);
     view.state.has_tiers() && view.live_master(replicaset).is_none() && has_no_rows()
 }
 
-/// Why a master refused; the first by name.
+/// The error of the first instance, by name, on which the change failed.
 fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
     let instances = view.state.topology.instances.values();
     let mut reports =
@@ -50,7 +51,7 @@ fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
     Some(format!("instance \"{}\": {}", instance.name, report.error.as_deref().unwrap_or_default()))
 }
 
-/// What the change waits for, in words: masters first.
+/// Describes everything that the change waits for, masters first.
 fn unready(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
     let topology = &view.state.topology;
     let masterless =

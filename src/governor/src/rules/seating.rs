@@ -1,21 +1,21 @@
-//! Masters stand where their tier wants them, and as evenly on machines as their replicasets allow.
+//! Master placement: moves masters to the instances that their tier selects, and spreads them evenly over machines.
 
 use super::propose_for;
 use crate::{Step, View};
 use catalog::{Instance, Op, Replicaset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Not in the middle of a restart.
+/// How long a tier must be unchanged first, so that masters do not move during a rolling restart.
 const CALM_MS: u64 = 5_000;
 
-/// A master, and a member that could take over.
+/// A replicaset, its master, and a member that could take over.
 pub(crate) type Handover<'a> = (&'a Replicaset, &'a Instance, &'a Instance);
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let is_due =
         |(replicaset, ..): &Handover<'_>| replicaset.heir.is_none() && view.calm_ms(&replicaset.tier) >= CALM_MS;
-    let step = |(replicaset, _, heir): Handover<'_>| {
-        propose_for(view, replicaset, Op::HandOver { replicaset: replicaset.name.clone(), to: heir.name.clone() })
+    let step = |(replicaset, _, successor): Handover<'_>| {
+        propose_for(view, replicaset, Op::HandOver { replicaset: replicaset.name.clone(), to: successor.name.clone() })
     };
     wanted(view).into_iter().filter(is_due).map(step).collect()
 }
@@ -26,7 +26,7 @@ fn machine(instance: &Instance) -> &str {
     instance.failure_domain.get("host").map_or(host, String::as_str)
 }
 
-/// The next changes of master that would be for the better.
+/// The next switchovers that would improve the placement.
 pub(crate) fn wanted<'a>(view: &'a View<'_>) -> Vec<Handover<'a>> {
     let state = view.state;
     let (mut misplaced, mut possible, mut masters) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -39,20 +39,23 @@ pub(crate) fn wanted<'a>(view: &'a View<'_>) -> Vec<Handover<'a>> {
         };
         *masters.entry(machine(master)).or_insert(0) += 1;
         let is_placed = |instance: &Instance| state.selects(&tier.policy.masters, instance);
-        let can_lead = |heir: &&Instance| heir.is_online() && heir.stays() && !view.is_full(heir) && is_placed(heir);
-        let heirs = replicaset.in_sync.iter().filter_map(|name| state.topology.instances.get(name)).filter(can_lead);
-        let mut handovers = heirs.map(|heir| (replicaset, master, heir));
+        let can_lead = |successor: &&Instance| {
+            successor.is_online() && successor.stays() && !view.is_full(successor) && is_placed(successor)
+        };
+        let successors =
+            replicaset.in_sync.iter().filter_map(|name| state.topology.instances.get(name)).filter(can_lead);
+        let mut handovers = successors.map(|successor| (replicaset, master, successor));
         match is_placed(master) {
             _ if replicaset.chosen == replicaset.master => {}
-            true => possible.extend(handovers.filter(|(_, _, heir)| machine(heir) != machine(master))),
+            true => possible.extend(handovers.filter(|(_, _, successor)| machine(successor) != machine(master))),
             false => misplaced.extend(handovers.next()),
         }
     }
     if misplaced.is_empty() { relief(&possible, &masters).into_iter().collect() } else { misplaced }
 }
 
-/// The last of the fewest handovers that lead from some machine to one with at least two masters less. After it there is a
-/// shorter such way, or the masters are more even.
+/// Finds the shortest chain of switchovers from some machine to one with at least two masters fewer, and returns its
+/// last switchover. After it, either the chain is shorter or the masters are spread more evenly.
 fn relief<'a>(possible: &[Handover<'a>], masters: &BTreeMap<&str, usize>) -> Option<Handover<'a>> {
     let counts: BTreeSet<usize> = masters.values().copied().filter(|count| *count > 1).collect();
     counts.into_iter().rev().find_map(|most| {

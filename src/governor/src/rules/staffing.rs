@@ -1,11 +1,12 @@
-//! Instances go to the replicasets that `arrangement` wants them in. A master hands over first.
+//! Replica placement: proposes the transfers that `arrangement` plans. A master hands over before it is transferred.
 
 use super::propose_for;
 use crate::arrangement::{Arrangement, Transfer};
 use crate::{Step, View};
 use catalog::{Entry, Guard, Instance, Op, Tier, Upkeep};
 
-/// Instances that start together are arranged together: each transfer costs one of them a restart.
+/// How long a tier must be unchanged first, so that instances that start together are arranged together: each transfer
+/// costs a restart.
 const CALM_MS: u64 = 2_000;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {

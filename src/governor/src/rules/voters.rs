@@ -1,10 +1,9 @@
-//! The voters of Raft: one, three or five instances, in as many failure domains as there are; all others learn.
+//! Chooses the Raft voters: one, three or five instances, spread over failure domains. All others are learners.
 //!
 //! A silent voter is replaced as soon as another instance can replace it, and kept otherwise: fewer voters would make
 //! nothing safer. An even number of voters tolerates no more failures than the odd number below it.
 //!
-//! A diverged instance, with rows that a change of master did not keep, discards its data, its votes with it: it does
-//! not vote.
+//! A diverged instance does not vote, because it will discard its data, including its votes.
 
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Setting};
@@ -24,7 +23,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     }
     let mut voters = choose(view);
     if !voters.contains(&view.raft.leader) {
-        // A leader that should not vote has no heir yet. The voters stay; learners come and go, and one may become it.
+        // The leader should not vote but has no successor yet. Keep the voters and update the learners, one of which
+        // may succeed it.
         voters.clone_from(&view.raft.voters);
     }
     let learners: BTreeSet<RaftId> = known().map(|i| i.raft_id).filter(|id| !voters.contains(id)).collect();
@@ -36,18 +36,19 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 /// A leader that is leaving hands over to another voter, the one that joined first.
 fn hand_over(view: &View<'_>, leader: &Instance) -> Option<Step> {
-    let heirs = view.state.topology.instances.values().filter(|i| i.raft_id != leader.raft_id && may_vote(view, i));
+    let candidates =
+        view.state.topology.instances.values().filter(|i| i.raft_id != leader.raft_id && may_vote(view, i));
     let can_lead = |i: &&Instance| i.is_online() && i.stays() && view.can_ask(i) && !view.is_stray(i);
     let (voting, others): (Vec<_>, Vec<_>) =
-        heirs.filter(can_lead).map(|i| i.raft_id).partition(|id| view.raft.voters.contains(id));
+        candidates.filter(can_lead).map(|i| i.raft_id).partition(|id| view.raft.voters.contains(id));
     if let Some(to) = voting.into_iter().min() {
         return Some(Step::TransferLeadership { to });
     }
-    // None of them votes yet: the one that is to lead begins by voting.
-    let heir = others.into_iter().min()?;
+    // No candidate is a voter yet, so promote one first.
+    let successor = others.into_iter().min()?;
     let mut voters = view.raft.voters.clone();
-    voters.insert(heir);
-    let learners = view.raft.learners.iter().copied().filter(|id| *id != heir).collect();
+    voters.insert(successor);
+    let learners = view.raft.learners.iter().copied().filter(|id| *id != successor).collect();
     Some(Step::ChangeMembership { voters, learners })
 }
 
@@ -60,21 +61,21 @@ fn choose(view: &View<'_>) -> BTreeSet<RaftId> {
     let votes = |instance: &Instance| view.raft.voters.contains(&instance.raft_id);
     let fit = |instance: &&Instance| {
         let lasts = instance.stays() && may_vote(view, instance) && !view.is_stray(instance);
-        // An instance begins to vote when it is online and answers; once it votes, it counts on.
+        // An instance becomes a voter only if it is online and responds; an existing voter stays a candidate.
         lasts && (instance.is_online() && view.can_ask(instance) || votes(instance))
     };
     let mut candidates: Vec<&Instance> = view.state.topology.instances.values().filter(fit).collect();
     let mut max = view.state.settings.count(Setting::VotersMax).min(candidates.len()).max(1);
     if max < view.raft.voters.len() {
-        // The silent ones must not become a majority because others leave.
+        // Offline voters must not become a majority because others leave.
         max = max.min(2 * candidates.iter().filter(|candidate| candidate.is_online()).count().max(1));
     }
     let wanted = if max.is_multiple_of(2) { max - 1 } else { max };
     let mut chosen: Vec<&Instance> = vec![];
     while chosen.len() < wanted {
         let score = |i: &&&Instance| {
-            let crowd: usize = chosen.iter().map(|other| shared_domains(i, other)).sum();
-            (i.raft_id != view.raft.leader, !i.is_online(), crowd, !votes(i), i.raft_id)
+            let overlap: usize = chosen.iter().map(|other| shared_domains(i, other)).sum();
+            (i.raft_id != view.raft.leader, !i.is_online(), overlap, !votes(i), i.raft_id)
         };
         let Some(next) = candidates.iter().min_by_key(score).copied() else { break };
         candidates.retain(|other| other.raft_id != next.raft_id);

@@ -1,5 +1,5 @@
-//! A cluster that does at once what the governor says.
-#![allow(dead_code)] // Each test file uses its part.
+//! A model cluster that executes the governor's steps at once.
+#![allow(dead_code)] // Each test file uses only a part.
 
 use catalog::{Entry, InstanceState, Newcomer, Op, Outcome, State, TierSpec};
 use governor::outlook::Outlook;
@@ -16,7 +16,7 @@ use std::error::Error;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// Steps after which a plan that does not come to rest is a failure.
+/// The number of steps after which a run that has not converged fails.
 const STEPS_MAX: usize = 1_000;
 
 type Answer<T = ()> = Result<T, Box<dyn Error>>;
@@ -26,20 +26,20 @@ pub struct World {
     pub state: State,
     pub raft: Raft,
     observed: BTreeMap<InstanceName, Observed>,
-    /// What instances will report that a new leader has not heard yet.
+    /// Reports that a new leader has not received yet.
     unheard: BTreeMap<InstanceName, Observed>,
     alive: BTreeSet<InstanceName>,
-    /// How many rows each instance has, all written by member 1.
+    /// The number of rows of each instance, all written by member 1.
     pub positions: BTreeMap<InstanceName, u64>,
     /// The last term in which each instance followed a master or was one.
     seen: BTreeMap<InstanceName, u64>,
-    /// What each instance answers to schema changes instead of doing them.
+    /// The error with which each instance rejects schema changes.
     pub refusals: BTreeMap<InstanceName, String>,
     /// Members that follow and acknowledge nothing.
     pub stuck: BTreeSet<InstanceName>,
     /// Instances whose disk is full.
     pub full: BTreeSet<InstanceName>,
-    /// Instances that do not come to an end with a schema change.
+    /// Instances that never finish a schema change.
     pub busy: BTreeSet<InstanceName>,
     /// Instances that run the newest build; the others run the first.
     pub upgraded: BTreeSet<InstanceName>,
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// Live diverged instances that do not vote: they discard their data.
+    /// Live diverged instances that do not vote, and so may discard their data.
     pub fn strays(&mut self) -> Vec<String> {
         self.observe_themselves();
         let topology = &self.state.topology;
@@ -179,7 +179,7 @@ impl World {
         [(1, self.positions.get(name).copied().unwrap_or(0))].into_iter().collect()
     }
 
-    /// What every live instance sees of itself.
+    /// Updates the report of every live instance.
     fn observe_themselves(&mut self) {
         let topology = &self.state.topology;
         for name in self.alive.iter().filter(|name| !self.muted.contains(*name)) {
@@ -204,7 +204,7 @@ impl World {
         self.state.topology.instance_by_raft_id(self.raft.leader).is_some_and(|leader| leader.name.as_str() == name)
     }
 
-    /// Another leader takes over: it has heard no instance yet.
+    /// Elects another leader, which has no reports yet.
     pub fn take_office(&mut self, name: &str) -> Answer {
         self.raft.leader = self.state.topology.instance(&name.into())?.raft_id;
         self.unheard.append(&mut self.observed);
@@ -213,7 +213,7 @@ impl World {
         Ok(())
     }
 
-    /// The leader hears of an instance for the first time.
+    /// Delivers an instance's first report to the leader.
     pub fn answer(&mut self, name: &str) {
         if let Some((name, observed)) = self.unheard.remove_entry(&InstanceName::from(name)) {
             self.observed.insert(name, observed);
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    /// The masters tell the sizes of their buckets, which stay the same.
+    /// Makes the masters report the sizes of their buckets, which are steady.
     pub fn take_survey(&mut self) {
         let census = |entry: &catalog::placement::TierMap| {
             let grid = Grid::new(entry.map.buckets());
@@ -273,7 +273,7 @@ impl World {
         Arc::make_mut(&mut self.survey).take(&self.state, Occasion::Round, []);
     }
 
-    /// Instances that were set free discard their data as soon as nobody counts on them.
+    /// Makes transferred instances discard their data as soon as nothing relies on them.
     fn follow_transfers(&mut self) -> Answer {
         let is_free = |i: &&catalog::Instance| {
             i.transfer.is_some()
@@ -286,7 +286,7 @@ impl World {
         free.iter().try_for_each(|name| self.wipe(name))
     }
 
-    /// Masters find all live replicas in step that follow them and no other.
+    /// Makes masters report as caught up all live replicas that follow only them.
     fn observe_masters(&mut self) {
         for replicaset in self.state.topology.replicasets.values() {
             let members = || self.state.topology.members(&replicaset.name);
@@ -324,7 +324,7 @@ impl World {
         }
     }
 
-    /// A user's request.
+    /// Applies an operation that a user requested.
     pub fn ask(&mut self, op: Op, out: &mut String) -> Answer {
         self.pending_ms = 0;
         if let Err(error) = self.propose(op) {
@@ -368,12 +368,12 @@ impl World {
         if !self.moves_held {
             self.finish_moves(out)?;
         }
-        // Instances that do not answer are found silent before the next plan.
+        // Instances that do not respond are found silent before the next plan.
         self.pass(600);
         Ok(())
     }
 
-    /// Plans and carries out until there is nothing to do.
+    /// Plans and executes steps until there is nothing to do.
     pub fn run_plans(&mut self, steps: Option<usize>, out: &mut String) -> Result<(), Box<dyn Error>> {
         for _ in 0..steps.unwrap_or(STEPS_MAX) {
             self.follow_transfers()?;
@@ -415,7 +415,7 @@ impl World {
         Ok(())
     }
 
-    /// Comes to rest, and tells the sums of what has moved.
+    /// Runs until convergence, and prints the totals of the moves.
     pub fn rebalance(&mut self, out: &mut String) -> Answer {
         let before = self.state.placement.clone();
         self.take_survey();
@@ -435,7 +435,7 @@ impl World {
         Ok(())
     }
 
-    /// What each replicaset has, and what operators are told.
+    /// Prints the size of each replicaset, and the placement plan.
     pub fn status(&mut self, out: &mut String) -> Answer {
         self.take_survey();
         let outlook = Outlook::of(&self.view());
@@ -489,7 +489,7 @@ fn domains_of(instance: &catalog::Instance) -> String {
     instance.failure_domain.values().cloned().collect::<Vec<_>>().join("/")
 }
 
-/// `dc` may go on with a host: `a/h1`.
+/// `dc` may include a host: `a/h1`.
 fn newcomer(name: &str, dc: &str) -> Newcomer {
     // The UUID comes from the name, so a restart has the same one.
     let digits: String = name.bytes().map(|byte| format!("{byte:02x}")).collect();

@@ -1,7 +1,7 @@
-//! The rules, the agenda and schedules, on a master in memory.
+//! Tests of the state transitions, the task index and schedules on an in-memory master.
 
-mod agenda;
 mod schedules;
+mod task_index;
 
 use model::{Code, Result};
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ impl Master {
         master
     }
 
-    /// Reads one more row into the agenda; false when there are none.
+    /// Loads one more row into the index; false if none is left.
     fn read_one(&mut self) -> bool {
         let Some((bucket, behind)) = self.agenda.next_unread() else { return false };
         let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
@@ -100,7 +100,7 @@ impl Master {
         offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.holds_for(task)).cloned())
     }
 
-    /// Whether a row outlasts this many more seconds.
+    /// Whether a row still exists after this many more seconds.
     fn keeps(&mut self, task: &Task, seconds: i64) -> bool {
         self.now_us += seconds * SECOND;
         rules::age(self, self.rows[&task.id()].clone()).unwrap().is_some()
@@ -120,7 +120,7 @@ fn the_table_has_a_column_for_each_field_of_a_row() {
 }
 
 #[test]
-fn ten_attempts_are_from_a_second_to_an_hour_apart_and_the_dead_are_kept_for_a_week() {
+fn retries_back_off_from_a_second_to_an_hour_and_dead_tasks_are_kept_for_a_week() {
     let mut master = Master::new();
     let (mut task, mut pauses) = (master.submit(1, json!({})).unwrap(), Vec::new());
     while task.state == State::Waiting {
@@ -133,7 +133,7 @@ fn ten_attempts_are_from_a_second_to_an_hour_apart_and_the_dead_are_kept_for_a_w
 }
 
 #[test]
-fn an_idempotency_key_is_remembered_for_a_day_after_the_end_and_is_no_history() {
+fn a_finished_task_with_an_idempotency_key_is_kept_for_a_day_outside_the_history() {
     let mut master = Master::new();
     let task = master.submit(1, json!({"idempotency_key": "k", "args": [1]})).unwrap();
     assert!(master.keeps(&task, 100 * 86_400));
@@ -145,7 +145,7 @@ fn an_idempotency_key_is_remembered_for_a_day_after_the_end_and_is_no_history() 
 }
 
 #[test]
-fn integers_beyond_those_of_sql_are_arguments_too() {
+fn arguments_may_contain_integers_beyond_the_range_of_sql() {
     let (mut master, order) = (Master::new(), |number: u64| json!({"idempotency_key": "k", "args": [number]}));
     let task = master.submit(1, order(u64::MAX)).unwrap();
     assert_eq!(master.submit(1, order(u64::MAX)), Ok(task));
@@ -153,7 +153,7 @@ fn integers_beyond_those_of_sql_are_arguments_too() {
 }
 
 #[test]
-fn a_task_that_loses_its_instance_runs_alone_the_third_time_and_is_buried_then() {
+fn a_task_runs_alone_after_two_crashes_and_is_dead_after_the_third() {
     let mut master = Master::new();
     let mut task = master.submit(1, json!({"attempts": 1})).unwrap();
     for is_suspect in [false, false, true] {
@@ -165,7 +165,7 @@ fn a_task_that_loses_its_instance_runs_alone_the_third_time_and_is_buried_then()
 }
 
 #[test]
-fn a_claim_that_reached_no_worker_is_taken_back_without_a_trace() {
+fn a_claim_that_reached_no_worker_is_fully_undone() {
     let mut master = Master::new();
     let task = master.submit(1, json!({"semantics": "at_most_once"})).unwrap();
     let token = master.start(&task).token().unwrap();
@@ -175,7 +175,7 @@ fn a_claim_that_reached_no_worker_is_taken_back_without_a_trace() {
 }
 
 #[test]
-fn a_follow_up_is_not_forgotten_while_it_may_be_delivered_again() {
+fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
     let mut master = Master::new();
     let outgoing = Task { state: State::Outgoing, ..Task::default() }.with_link(Some(Id { home: 1, number: 2 }));
     rules::deliver(&mut master, &outgoing).unwrap();
@@ -189,7 +189,7 @@ fn a_follow_up_is_not_forgotten_while_it_may_be_delivered_again() {
 }
 
 #[test]
-fn a_postponed_attempt_is_not_counted_and_makes_no_pause_longer() {
+fn a_postponed_attempt_is_not_counted_and_does_not_increase_the_backoff() {
     let mut master = Master::new();
     let mut task = master.submit(1, json!({"attempts": 2})).unwrap();
     let later = Failure { retry_after_ms: Some(0), is_postponed: true, ..Failure::default() };
@@ -205,7 +205,7 @@ fn a_postponed_attempt_is_not_counted_and_makes_no_pause_longer() {
 }
 
 #[test]
-fn a_task_that_is_being_cancelled_ends_so_however_its_attempt_ends() {
+fn a_cancelling_task_becomes_cancelled_however_its_attempt_ends() {
     type End = fn(&mut Master, &Task) -> Result<()>;
     let ends: [End; 4] = [
         |master, task| rules::interrupt(master, task, Interruption::Released).map(drop),
@@ -225,7 +225,7 @@ fn a_task_that_is_being_cancelled_ends_so_however_its_attempt_ends() {
 }
 
 #[test]
-fn follow_ups_for_an_ordered_queue_leave_in_their_order_also_from_the_next_master() {
+fn follow_ups_for_an_ordered_queue_are_delivered_in_order_even_after_a_failover() {
     let settings = [("line".to_owned(), tasks::Queue { ordered: true, waiting_max: 1, ..Default::default() })].into();
     let mut master = Master::new();
     master.agenda.configure(&settings);

@@ -1,4 +1,4 @@
-//! Lines of cron, zones, outages and clocks that jump.
+//! Cron expressions, time zones, outages and clock jumps.
 
 use crate::{Master, packed};
 use model::temporal::{format_timestamp, parse_timestamp};
@@ -22,7 +22,7 @@ fn periods(line: &str, zone: &str, after: &str) -> [String; 3] {
 }
 
 #[test]
-fn lines_mean_what_they_do_to_cron() {
+fn expressions_have_their_standard_cron_meaning() {
     for (line, expected) in [
         ("*/20 9-17 * * MON-fri", ["2027-01-01 09:00", "2027-01-01 09:20", "2027-01-01 09:40"]),
         ("0 0 13 * 5", ["2027-01-08 00:00", "2027-01-13 00:00", "2027-01-15 00:00"]),
@@ -47,7 +47,7 @@ fn lines_mean_what_they_do_to_cron() {
 }
 
 #[test]
-fn a_line_that_can_not_be_followed_is_refused() {
+fn invalid_cron_expressions_are_refused() {
     for line in ["*/90 * * * *", "*/0 * * * *", "? * * * *", "0 0 L-31 * *", "0 0 * * L", "0 0 * * 1#6", "0 0 * * 1#0"]
     {
         assert!(plan(json!({"cron": line})).is_err(), "{line}");
@@ -55,7 +55,7 @@ fn a_line_that_can_not_be_followed_is_refused() {
 }
 
 #[test]
-fn a_line_with_a_star_follows_the_clock_through_its_changes() {
+fn a_wildcard_expression_follows_daylight_saving_changes() {
     let berlin = |line, after| periods(line, "Europe/Berlin", after);
     let autumn = ["2027-10-31 00:45", "2027-10-31 01:00", "2027-10-31 01:15"];
     assert_eq!(berlin("*/15 * * * *", "2027-10-31 00:30:00"), autumn);
@@ -97,7 +97,7 @@ fn fired_by(line: &str, missed: &str, clock: &[i64]) -> Vec<i64> {
 }
 
 #[test]
-fn missed_periods_run_as_the_schedule_says() {
+fn missed_periods_run_according_to_the_missed_option() {
     let clock = [60, 270, 100, 270, 301];
     assert_eq!(fired("last", &clock), [1, 4, 5]);
     assert_eq!(fired("all", &clock), [1, 2, 3, 4, 5]);
@@ -109,7 +109,7 @@ fn missed_periods_run_as_the_schedule_says() {
 const YEAR: i64 = 365 * 86_400;
 
 #[test]
-fn a_schedule_goes_on_after_a_clock_that_was_ahead() {
+fn a_schedule_continues_after_the_clock_was_ahead() {
     assert_eq!(fired("last", &[60, YEAR, 70, 120, 180]), [1, YEAR / 60, 2, 3]);
     // The period that fired an hour early does not fire again.
     assert_eq!(fired("last", &[60, 3_600, 70, 120, 3_540, 3_600, 3_660]), [1, 60, 2, 59, 61]);
@@ -166,7 +166,7 @@ proptest! {
     }
 
     #[test]
-    fn any_line_is_refused_or_has_a_later_period(line in "([*0-9]{1,2}([-,/][0-9]{1,2})? ){5}", now_us in 0..1_i64 << 52) {
+    fn any_expression_is_refused_or_has_a_later_period(line in "([*0-9]{1,2}([-,/][0-9]{1,2})? ){5}", now_us in 0..1_i64 << 52) {
         if let Ok(plan) = plan(json!({"cron": line, "zone": "Australia/Lord_Howe"})) {
             prop_assert!(plan.period_after(now_us) > now_us);
         }

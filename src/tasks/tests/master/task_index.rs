@@ -1,4 +1,4 @@
-//! Which task comes next.
+//! The order in which tasks are picked.
 
 use crate::{BUCKETS, Master};
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use tasks::rules::{self, Interruption};
 use tasks::{Agenda, Queue, State};
 
 #[test]
-fn queues_share_by_their_weights_and_save_up_nothing_while_idle() {
+fn queues_are_served_by_weight_and_gain_no_credit_while_idle() {
     let mut master = Master::new();
     master.agenda.configure(&[("heavy".into(), Queue { weight: 3, ..Queue::default() })].into());
     let fill = |master: &mut Master, queue| (0..300).for_each(|key| _ = master.submit(key, json!({"queue": queue})));
@@ -29,7 +29,7 @@ fn a_clock_that_is_set_back_changes_no_order() {
     assert_eq!([master.next(), master.next()], [Some(first), Some(second)]);
 }
 
-/// What the agenda knows; it is used up by that.
+/// Drains the index and returns its contents.
 fn contents(master: &mut Master) -> impl std::fmt::Debug + PartialEq + use<> {
     master.read_all();
     let mut offered: Vec<_> = std::iter::from_fn(|| master.next()).map(|task| task.id()).collect();
@@ -40,7 +40,7 @@ fn contents(master: &mut Master) -> impl std::fmt::Debug + PartialEq + use<> {
 
 proptest! {
     #[test]
-    fn rows_that_change_while_buckets_come_and_go_leave_the_agenda_of_a_new_master(steps: Vec<(u8, u8)>) {
+    fn the_index_matches_a_fresh_one_after_concurrent_writes_and_bucket_moves(steps: Vec<(u8, u8)>) {
         let mut master = Master::new();
         for (kind, number) in steps {
             let task = master.rows.values().cycle().nth(number.into()).cloned();
@@ -64,7 +64,7 @@ proptest! {
 }
 
 #[test]
-fn arrivals_show_the_right_time_again_after_a_clock_that_was_far_ahead() {
+fn arrival_times_recover_after_the_clock_was_far_ahead() {
     let mut master = Master::new();
     let right_us = std::mem::replace(&mut master.now_us, 1 << 50);
     master.submit(1, json!({})).unwrap();

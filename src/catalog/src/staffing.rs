@@ -24,13 +24,13 @@ struct VacancyRank {
 
 impl State {
     /// Chooses an incomplete replicaset for an instance without data, preferring replicasets that have rows.
-    pub(crate) fn vacancy(&self, newcomer: &Newcomer, tier: &Tier) -> Option<ReplicasetName> {
+    pub(crate) fn vacancy(&self, joining: &Newcomer, tier: &Tier) -> Option<ReplicasetName> {
         let rank = |replicaset: &Replicaset| {
             let name = &replicaset.name;
             let members: Vec<&Instance> =
-                self.topology.crew(name).filter(|member| member.name != newcomer.name).collect();
+                self.topology.crew(name).filter(|member| member.name != joining.name).collect();
             let overlap: i64 =
-                members.iter().map(|other| tier.policy.clash(&other.failure_domain, &newcomer.failure_domain)).sum();
+                members.iter().map(|other| tier.policy.clash(&other.failure_domain, &joining.failure_domain)).sum();
             let ranked = |can_wait, copies, members, domain_overlap| VacancyRank {
                 can_wait,
                 copies,

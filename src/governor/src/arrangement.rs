@@ -13,7 +13,7 @@ use model::{RaftId, ReplicasetName};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// How long an unresponsive instance that is being transferred blocks other transfers.
+/// The time for which an unresponsive instance that is being transferred blocks other transfers.
 const TRANSIT_MS: u64 = 60_000;
 /// Search limits: members of the worst replicasets, and spares with distinct replicasets or failure domains.
 const MEMBERS_MAX: usize = 64;

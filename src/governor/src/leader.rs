@@ -30,7 +30,7 @@ const REST: u64 = 250 * MS;
 /// The governor's state on the leader during one Raft term.
 #[derive(Debug)]
 pub struct Leader {
-    /// When the last round began that confirmed this leader; 0 before the first.
+    /// The start of the last round that confirmed this leader; 0 before the first.
     confirmed: u64,
     instances: BTreeMap<InstanceName, Known>,
     /// Steps that are running or backing off, by key, with the time until which they are not planned again.

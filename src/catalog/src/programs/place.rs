@@ -139,8 +139,8 @@ impl Tenancy {
     const MARGIN_MS: u64 = 300;
 
     /// Records that a read from `began_ms` to `now_ms` found this process to be the holder.
-    pub fn confirm(&mut self, seat: &Seat, began_ms: u64, now_ms: u64) {
-        if std::mem::replace(&mut self.seat, seat.number) != seat.number {
+    pub fn confirm(&mut self, lease: &Seat, began_ms: u64, now_ms: u64) {
+        if std::mem::replace(&mut self.seat, lease.number) != lease.number {
             self.from_ms = now_ms + Self::LEASE_MS + Self::MARGIN_MS;
         }
         self.until_ms = began_ms + Self::LEASE_MS;

@@ -214,7 +214,7 @@ impl Role {
     /// The instances that should run a version.
     pub fn holders<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
         match release.is_exclusive() {
-            true => self.seat.iter().filter_map(|seat| state.topology.instances.get(&seat.instance)).collect(),
+            true => self.seat.iter().filter_map(|lease| state.topology.instances.get(&lease.instance)).collect(),
             false => release.manifest.place.choose(state, &self.name),
         }
     }
@@ -259,9 +259,9 @@ impl Role {
             None if !rollout.switched.is_empty() && self.next_turn(state).is_none() => Some(self.finished(rollout)),
             _ => None,
         });
-        let seat = role.as_ref().unwrap_or(self).due_seat(state);
-        if seat != self.seat {
-            role.get_or_insert_with(|| self.clone()).seat = seat;
+        let lease = role.as_ref().unwrap_or(self).due_seat(state);
+        if lease != self.seat {
+            role.get_or_insert_with(|| self.clone()).seat = lease;
         }
         role
     }
@@ -270,9 +270,9 @@ impl Role {
     fn due_seat(&self, state: &State) -> Option<Seat> {
         let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.live());
         let place = &releases.find(|release| release.is_exclusive())?.manifest.place;
-        let stays = |seat: &Seat| {
-            state.topology.is_alive(&seat.instance, seat.incarnation)
-                && place.fitting(state).any(|instance| instance.name == seat.instance)
+        let stays = |lease: &Seat| {
+            state.topology.is_alive(&lease.instance, lease.incarnation)
+                && place.fitting(state).any(|instance| instance.name == lease.instance)
         };
         self.seat.clone().filter(stays).or_else(|| {
             let next = place.choose(state, &self.name).pop()?;

@@ -9,7 +9,7 @@ use model::ReplicasetName;
 use sharding::MovePhase::{Copying, Finished};
 use sharding::balance::{self, Limits, Route};
 
-/// How long a move waits for a master of its destination.
+/// The time for which a move waits for a master of its destination.
 const ORPHAN_MS: u64 = 5_000;
 /// Maximum number of a replicaset's moves that may await cleanup before it starts another.
 const LEFTOVERS_MAX: usize = 64;

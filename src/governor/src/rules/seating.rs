@@ -5,7 +5,7 @@ use crate::{Step, View};
 use catalog::{Instance, Op, Replicaset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a tier must be unchanged first, so that masters do not move during a rolling restart.
+/// A tier must be unchanged for this long first, so that masters do not move during a rolling restart.
 const CALM_MS: u64 = 5_000;
 
 /// A replicaset, its master, and a member that could take over.

@@ -5,8 +5,8 @@ use crate::arrangement::{Arrangement, Transfer};
 use crate::{Step, View};
 use catalog::{Entry, Guard, Instance, Op, Tier, Upkeep};
 
-/// How long a tier must be unchanged first, so that instances that start together are arranged together: each transfer
-/// costs a restart.
+/// A tier must be unchanged for this long first, so that instances that start together are arranged together: each
+/// transfer costs a restart.
 const CALM_MS: u64 = 2_000;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {

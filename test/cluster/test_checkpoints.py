@@ -87,6 +87,6 @@ def test_a_replica_behind_the_retained_wal_copies_its_master(workshop):
     cluster.wait_whole()
     cluster.wait_in_sync()
     # From 3.3 on, Tarantool keeps the log on every member until all members have read it.
-    assert ("can not follow its master" in away.log()) == (TARANTOOL < (3, 3))
+    assert ("cannot follow its master" in away.log()) == (TARANTOOL < (3, 3))
     rows = "return box.space.t:select()"
     assert away.eval(rows) == heir.eval(rows)

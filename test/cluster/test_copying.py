@@ -81,7 +81,7 @@ def test_copy_read_refuses_files_other_than_snapshots(cluster, name):
 def test_a_missing_snapshot_or_wrong_master_is_refused(cluster):
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         cluster[0].call("peer.copy_read", "9" * 20 + ".snap", 0)
-    assert "can not be read" in raised.value.args[1]
+    assert "cannot be read" in raised.value.args[1]
     for uuid in ["", "x", cluster[0].eval("return require('uuid').str()")[0]]:
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             cluster[0].call("peer.copy_begin", uuid)

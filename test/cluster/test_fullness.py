@@ -68,7 +68,7 @@ def test_moves_leave_free_memory_for_writes_on_a_small_instance(workshop):
     db.sql("CREATE TABLE other (id INT PRIMARY KEY, body TEXT) DISTRIBUTED BY (id) IN TIER small")
     assert "small_1 has room for" in str(db.sql("EXPLAIN ALTER TABLE t SET TIER small"))
     db.sql("ALTER TABLE t SET TIER small")
-    why(db, "t to tier small", "moves fill 40 of its 64 MiB")
+    why(db, "t to tier small", "moves may use 40 of its 64 MiB")
     assert small.sql("INSERT INTO other SELECT n, repeat('x', 1000) FROM generate_series(1, 1000) AS s(n)") == 1000
 
 

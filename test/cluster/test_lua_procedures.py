@@ -83,7 +83,7 @@ def test_a_procedure_returns_rows_or_json(bank):
     procedure(bank, "return 5", "wrong() RETURNS TABLE (a INT)")
     assert "array of rows" in error(bank[0], "CALL wrong()")[1]
     procedure(bank, "return {{1}, {a = 2}}", "wrong() RETURNS TABLE (a INT)")
-    assert "row 2 of the answer is no array" in error(bank[0], "CALL wrong()")[1]
+    assert "row 2 of the result is not an array" in error(bank[0], "CALL wrong()")[1]
     procedure(bank, "return picodata.sql('SELECT 1')", "wrong() RETURNS TABLE (a INT)")
     assert "return its `rows`" in error(bank[0], "CALL wrong()")[1]
     procedure(bank, "return {1798224509.973809, {a = {}}, 2^53, 'x'}")
@@ -93,7 +93,7 @@ def test_a_procedure_returns_rows_or_json(bank):
     procedure(bank, "")
     assert bank[0].sql("CALL t()") == [[None]]
     procedure(bank, "return function() end")
-    assert "can not be sent" in error(bank[0], "CALL t()")[1]
+    assert "cannot be encoded" in error(bank[0], "CALL t()")[1]
     assert bank[1].call("call", None, None, None, "rows_of", [9])["rows"][1] == [9, None]
 
 
@@ -103,12 +103,12 @@ def test_a_procedure_returns_rows_or_json(bank):
         ("for bank = 1, 8 do picodata.crud.update('accounts', {bank, 10}, {{'=', 'balance', 1}}) end", "ON TABLE"),
         ("picodata.crud.update('accounts', {b, 10}, {{'=', 'balance', 1}}) require('fiber').sleep(0.01)", "waited"),
         ("picodata.crud.delete('accounts', {b, 10}) picodata.sql('UPDATE rates SET rate = 9')", "within"),
-        ("picodata.crud.select('accounts', {{'=', 'bank', b}})", "can not be called within"),
+        ("picodata.crud.select('accounts', {{'=', 'bank', b}})", "cannot be called within"),
         ("picodata.crud.insert('rates', {'b', 1})", "is global"),
         ("picodata.atomic(function() end)", "within picodata.atomic"),
         ("picodata.atomic(5)", "takes one argument"),
         ("picodata.crud.insert('slow', {1})", "is on vinyl"),
-        ("picodata.set_setting('sql_timeout_s', 1)", "can not be called within"),
+        ("picodata.set_setting('sql_timeout_s', 1)", "cannot be called within"),
     ],
 )
 def test_an_operation_not_allowed_in_atomic_fails_and_writes_nothing(bank, body, said):
@@ -232,7 +232,7 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
     ("text", "said"),
     [
         ("CREATE PROCEDURE bad() LANGUAGE lua AS $$ return + $$", "bad:1:"),
-        ('CREATE PROCEDURE bad("end" INT) LANGUAGE lua AS $$ $$', "can not be a local"),
+        ('CREATE PROCEDURE bad("end" INT) LANGUAGE lua AS $$ $$', "is not a valid Lua variable name"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE accounts (b) AS $$ $$", "not a parameter"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE accounts () AS $$ $$", "takes a parameter for each"),
         ("CREATE PROCEDURE bad(a INT) LANGUAGE lua ON TABLE rates (a) AS $$ $$", "is global"),

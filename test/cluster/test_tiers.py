@@ -144,7 +144,7 @@ def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled
     db.sql(PLAIN)
     fill(db, 20_000, 1000)
     db.call("balance", 1)
-    assert "goes on" in refusal("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
+    assert "continues" in refusal("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
     item = wait_until(lambda: (item := work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
     assert 0 < item["bytes_done"] < item["bytes_total"] < 21 * MIB and item["why"] == "ALTER TABLE t SET TIER eu"
     db.call("balance", "off")

@@ -1,5 +1,5 @@
-//! `picodata.atomic(function)`: what the function does with single rows is one transaction of this replicaset. The
-//! handler of a task runs in the same way, within one bucket.
+//! `picodata.atomic(function)`: runs the function's single-row operations as one transaction on this replicaset. The
+//! handler of a task runs in the same way, restricted to one bucket.
 
 use crate::host::lua::{answer_bytes, around_function, bytes_arg};
 use crate::host::{door, fiber, txn};
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use tasks::Task;
 use tlua::ffi::lua_State;
 
-/// What may be called within a transaction.
+/// The functions that may be called inside a transaction.
 const FUNCTIONS: [&str; 10] = [
     "picodata.crud.get",
     "picodata.crud.insert",
@@ -27,16 +27,16 @@ const FUNCTIONS: [&str; 10] = [
     "picodata.crud.delete",
     "picodata.bucket_id",
 ];
-/// And within that of a task.
+/// The additional functions that may be called inside a task's transaction.
 const FUNCTIONS_OF_TASKS: [&str; 3] = ["picodata.crud.select", "picodata.sql", "picodata.task.submit"];
 const FOLLOW_UPS_MAX: usize = 1_000;
-const HINT: &str = "it takes picodata.crud's functions for one row, and nothing that waits";
+const HINT: &str = "use only the single-row functions of picodata.crud, and nothing that yields";
 
-/// A transaction whose function runs.
+/// The transaction of a running `picodata.atomic` function or task handler.
 struct Running {
-    /// None while an operation runs: a trigger of its space may ask for another.
+    /// None while an operation runs, because a trigger on its space may try to run another.
     steps: Cell<Option<NonNull<Steps<'static>>>>,
-    /// Why it can not be kept, whatever the function does about it.
+    /// The error that forces a rollback, even if the function catches it.
     broken: RefCell<Option<Error>>,
     task: Option<TaskScope>,
 }
@@ -48,7 +48,7 @@ struct TaskScope {
 }
 
 impl Running {
-    /// Nothing of the transaction is kept, also when its function takes no notice of the error.
+    /// Marks the transaction for rollback, even if its function catches the error. Returns the error.
     fn breaks(&self, error: Error) -> Error {
         self.broken.replace(Some(error.clone()));
         error
@@ -56,7 +56,7 @@ impl Running {
 }
 
 thread_local! {
-    /// By fiber.
+    /// The open transactions, by fiber id.
     static RUNNING: RefCell<BTreeMap<usize, Rc<Running>>> = const { RefCell::new(BTreeMap::new()) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
 }
@@ -86,13 +86,13 @@ pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
     unsafe { around_function(l, run) }
 }
 
-/// Runs `body`, which tells whether it returned, as a transaction.
+/// Runs `body` as a transaction. `body` returns false if the Lua function raised an error.
 ///
-/// Errors: why nothing was kept; `Unknown` when that is not known.
+/// Errors: the cause of the rollback; `Unknown` when the outcome is unknown.
 fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     let mut body = || if body() { Ok(()) } else { Err(Error::new(Code::Procedure, "picodata.atomic raised an error")) };
     match running() {
-        // That is one transaction already.
+        // A task's handler is already one transaction.
         Some(running) if running.task.is_some() => return body().map_err(|error| running.breaks(error)),
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
         None => door::check_no_transaction("picodata.atomic")?,
@@ -112,8 +112,8 @@ fn within<T>(steps: &mut Steps<'_>, task: Option<TaskScope>, body: impl FnOnce()
             set(self.0, None);
         }
     }
-    // SAFETY: only the lifetime changes. `Ends` takes the pointer back before `steps` ends, and only this fiber uses it,
-    // in calls that `body` makes.
+    // SAFETY: only the lifetime changes. `Unregister` removes the pointer before `steps` ends, and only this fiber uses
+    // it, in calls that `body` makes.
     let steps = unsafe { std::mem::transmute::<NonNull<Steps<'_>>, NonNull<Steps<'static>>>(NonNull::from(steps)) };
     let running = Rc::new(Running { steps: Cell::new(Some(steps)), broken: RefCell::new(None), task });
     let ends = Ends(fiber::id());
@@ -126,7 +126,7 @@ fn within<T>(steps: &mut Steps<'_>, task: Option<TaskScope>, body: impl FnOnce()
 
 /// Runs the handler of a task in this bucket; returns its result, and the tasks that it has submitted.
 ///
-/// Errors: what it did that a handler must not, whether or not it took notice.
+/// Errors: any action that is forbidden in a handler, even if the handler caught the error.
 pub fn handle<T>(steps: &mut Steps<'_>, bucket: Option<BucketId>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
     within(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
 }
@@ -136,26 +136,26 @@ pub fn is_in_task() -> bool {
     running().is_some_and(|running| running.task.is_some())
 }
 
-/// Has a task submitted when the running handler returns. Errors: `LimitExceeded`.
+/// Queues a task to be submitted when the running handler returns. Errors: `LimitExceeded`.
 pub fn follow_up(task: Task) -> Result<()> {
     let running = running();
     let scope = running.as_ref().and_then(|running| running.task.as_ref());
     let mut follow_ups = scope.ok_or_else(|| Error::internal("no handler is running"))?.follow_ups.borrow_mut();
     if follow_ups.len() >= FOLLOW_UPS_MAX {
         let error = Error::new(Code::LimitExceeded, format!("a task has {FOLLOW_UPS_MAX} follow-ups at most"));
-        return Err(error.with_hint("let the last one submit the next ones"));
+        return Err(error.with_hint("let the last follow-up submit the remaining tasks"));
     }
     follow_ups.push(task);
     Ok(())
 }
 
-/// The error of a handler that does what is no part of a transaction.
+/// The error for an action that is not allowed inside a task's transaction.
 pub fn not_in_task(what: &str) -> Error {
     Error::new(Code::InvalidStatement, format!("{what} within the transaction of a task, so nothing of it was kept"))
         .with_hint("do that in the task's `compute`, and write its result in `apply`")
 }
 
-/// `core.check_outside_of_task(name)`: raises within a handler, which calls the function of this name.
+/// `core.check_outside_of_task(name)`: raises an error if the function `name` is called inside a task's handler.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -180,8 +180,8 @@ pub unsafe extern "C-unwind" fn call_in_task(l: *mut lua_State) -> c_int {
     unsafe { if is_in_task() { crate::host::lua::call(l) } else { answer_bytes(l, is_over) } }
 }
 
-/// Errors: `InvalidStatement` when a handler is running, and this is not the bucket of its task: it may be on the same
-/// replicaset today, but not after the next move.
+/// Errors: `InvalidStatement` when a handler is running and this is not its task's bucket. Another bucket may be on the
+/// same replicaset now, but not after the next move.
 #[inline]
 pub fn check_bucket(table: &Table, bucket: BucketId) -> Result<()> {
     let is_other = |running: &Rc<Running>| running.task.as_ref().is_some_and(|task| task.bucket != Some(bucket));
@@ -199,7 +199,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
     let mut answer = Vec::new();
     let result = match (storage::get(), running.steps.take()) {
         (Ok(storage), Some(steps)) => {
-            // The function may have waited before it.
+            // The function may have yielded since the last check.
             storage.look_at_lease();
             // SAFETY: the pointer is valid while it is in `RUNNING`, and nobody else has it.
             let result = unsafe { (*steps.as_ptr())(operation, &mut answer) };
@@ -207,7 +207,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
             result
         }
         (Err(error), _) => Err(error),
-        (_, None) => Err(Error::new(Code::InvalidStatement, "a trigger can not write within picodata.atomic")),
+        (_, None) => Err(Error::new(Code::InvalidStatement, "a trigger cannot write within picodata.atomic")),
     };
     Some(result.map(|()| answer).map_err(|error| match error.code {
         Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.breaks(error),
@@ -220,7 +220,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
     }))
 }
 
-/// Errors: `InvalidStatement` for a function that can not be part of the running fiber's transaction, if it has one.
+/// Errors: `InvalidStatement` when the running fiber has a transaction and this function is not allowed in it.
 fn admits(function: &str) -> Result<()> {
     let Some(running) = running() else { return door::check_no_transaction(function) };
     if FUNCTIONS.contains(&function) {
@@ -230,7 +230,7 @@ fn admits(function: &str) -> Result<()> {
         let refused = || running.breaks(not_in_task(&format!("{function} was called")));
         return if FUNCTIONS_OF_TASKS.contains(&function) { Ok(()) } else { Err(refused()) };
     }
-    let message = format!("{function} can not be called within picodata.atomic");
+    let message = format!("{function} cannot be called within picodata.atomic");
     let hint = match function {
         "picodata.task.submit" => "to submit a task with rows, INSERT INTO _pico_task within BEGIN ... COMMIT",
         _ => HINT,
@@ -238,14 +238,14 @@ fn admits(function: &str) -> Result<()> {
     Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }
 
-/// Errors: `InvalidStatement` for a table that can not be part of the running fiber's transaction, if it has one.
+/// Errors: `InvalidStatement` when the running fiber has a transaction and this use of the table is not allowed in it.
 pub fn check(table: &Table, needed: Rights) -> Result<()> {
     let Some(running) = running() else { return Ok(()) };
     let is_read = needed == Rights::SELECT || needed == Rights::NONE;
     let (what, hint) = match table.engine {
-        Engine::Vinyl => ("is on vinyl: picodata.atomic takes tables in memory", "use it before or after"),
+        Engine::Vinyl => ("is on vinyl: picodata.atomic takes tables in memory", "use it outside the transaction"),
         Engine::Memtx if table.is_global() && !is_read => {
-            ("is global: picodata.atomic can only read it", "write it before or after")
+            ("is global: picodata.atomic can only read it", "write it outside the transaction")
         }
         Engine::Memtx => return Ok(()),
     };

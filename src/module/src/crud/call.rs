@@ -47,7 +47,8 @@ pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
     let arguments = args.optional()?.unwrap_or(&[0x90]);
     let (deadline, _) = read_options(&args.options()?, &route)?;
     if route.tier.is_none() {
-        let message = format!("table \"{}\" is global: a key of it lives everywhere", route.layout.table.name);
+        let message =
+            format!("table \"{}\" is global: its keys do not belong to one replicaset", route.layout.table.name);
         return Err(Error::new(Code::Argument, message));
     }
     let mut stored_key = Vec::new();
@@ -61,7 +62,7 @@ pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
 fn bucket_of_key(route: &TableRoute, key: &[u8], stored: &mut Vec<u8>) -> Result<BucketId> {
     route.writer().key(&mut Reader::new(key), stored)?.ok_or_else(|| {
         let message = format!("no row of table \"{}\" can have this key", route.layout.table.name);
-        Error::new(Code::ValueOutOfRange, message).with_hint("a column of the primary key can not hold its value")
+        Error::new(Code::ValueOutOfRange, message).with_hint("a column of the primary key cannot hold its value")
     })
 }
 

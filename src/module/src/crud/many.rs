@@ -1,8 +1,8 @@
 //! Functions that write many rows of a table.
 //!
-//! Every row is checked before anything is sent, so bad input changes nothing. Then each replicaset gets its rows as
-//! one operation, in one transaction there. If rows are refused, the others are written all the same (or as the options
-//! say), and the call fails with an error that names those that were not, or lists them in its result.
+//! Every row is validated before anything is sent, so bad input changes nothing. Each replicaset then gets its rows as
+//! one operation and writes them in one transaction. If some rows fail, the others are still written unless the options
+//! say otherwise. The call then raises an error that names the failed rows, or lists them in its result.
 
 use super::{across_change, read_options, rights_to, table_of};
 use crate::host::{Call, Deadline};
@@ -19,7 +19,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Failed rows that the error's message names.
+/// Maximum number of failed rows named in the error message.
 const TOLD_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
@@ -56,7 +56,7 @@ fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     let (deadline, shape) = read_options(&options, &route)?;
     let written = read_rows(&route, list, (verb, mode), is_object)?;
     if written.tuples.is_empty() {
-        return Err(Error::new(Code::Argument, format!("{} takes one row at least", call.name())));
+        return Err(Error::new(Code::Argument, format!("{} takes at least one row", call.name())));
     }
     let return_errors = options.return_errors;
     let rows = Rc::new(written.rows);
@@ -99,15 +99,18 @@ fn mode_of(options: &Options<'_>) -> Mode {
 
 struct Written {
     rows: Rows,
-    /// Where the tuple of each row lies in `rows.bytes`.
+    /// The byte range of each row's tuple in `rows.bytes`.
     tuples: Vec<Range<usize>>,
 }
 
 fn read_rows(route: &Rc<TableRoute>, list: &[u8], (verb, mode): (Verb, Mode), is_object: bool) -> Result<Written> {
     let mut reader = Reader::new(list);
-    let count = reader.array_len().map_err(|_| Error::new(Code::Argument, "the rows are an array"))?;
+    let count = reader.array_len().map_err(|_| Error::new(Code::Argument, "the rows must be an array"))?;
     if count > ROWS_MAX {
-        return Err(Error::new(Code::LimitExceeded, format!("{count} rows in one call, at most {ROWS_MAX} are taken")));
+        return Err(Error::new(
+            Code::LimitExceeded,
+            format!("{count} rows in one call, at most {ROWS_MAX} are allowed"),
+        ));
     }
     let mut rows = Rows::new(&route.layout, verb, mode);
     rows.bytes.reserve(list.len() + count * 4);
@@ -123,13 +126,13 @@ fn read_rows(route: &Rc<TableRoute>, list: &[u8], (verb, mode): (Verb, Mode), is
     Ok(Written { rows, tuples })
 }
 
-/// Appends one row to the others; returns where its tuple lies.
+/// Appends one row to `rows`; returns the byte range of its tuple.
 fn read_row(route: &TableRoute, reader: &mut Reader<'_>, rows: &mut Rows, is_object: bool) -> Result<Range<usize>> {
     let writer = route.writer();
     let start = rows.bytes.len();
     let is_upsert = rows.verb == Verb::Upsert;
     if is_upsert {
-        let malformed = || Error::new(Code::Argument, "a row to upsert is {row, operations}");
+        let malformed = || Error::new(Code::Argument, "a row to upsert must be {row, operations}");
         if reader.array_len().map_err(|_| malformed())? != 2 {
             return Err(malformed());
         }
@@ -152,15 +155,15 @@ fn read_row(route: &TableRoute, reader: &mut Reader<'_>, rows: &mut Rows, is_obj
     Ok(tuple)
 }
 
-/// A global table takes all rows or none, as one entry of the log; upserts one after the other. Returns those that
-/// failed.
+/// Writes rows to a global table: all or none in one Raft entry, except upserts, which run one by one. Returns the
+/// failed rows.
 fn write_global(route: &TableRoute, rows: &Rows, deadline: Deadline) -> Result<Vec<Failure>> {
     let elements = rows.places.iter().map(|(place, _)| &rows.bytes[place.clone()]);
     if rows.verb != Verb::Upsert {
         return global::write_rows(&route.layout, rows.verb, elements, deadline).map(|_| Vec::new());
     }
     if rows.mode == Mode::Atomic {
-        let message = format!("upserts of the global table \"{}\" can not be undone together", route.layout.table.name);
+        let message = format!("upserts of the global table \"{}\" cannot be undone together", route.layout.table.name);
         return Err(
             Error::new(Code::Unsupported, message).with_hint("leave out rollback_on_error, or use replace_many")
         );
@@ -182,15 +185,14 @@ fn write_global(route: &TableRoute, rows: &Rows, deadline: Deadline) -> Result<V
     Ok(failures)
 }
 
-/// The error of a call of which some rows were not written. When others were, it must not look as if the same call
-/// could be made again.
+/// Returns an error if some rows were not written. If others were, the error must not be retryable.
 fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
-    // Rows that fell with another one say less than that one.
-    let told = failures.iter().find(|failure| failure.error.code != Code::Cancelled).or(failures.first());
-    let Some(told) = told else { return Ok(()) };
-    let (is_whole, may_try_again) = (failures.len() == count, told.error.code.is_retryable());
-    if is_whole && may_try_again && failures.iter().all(|failure| failure.error == told.error) {
-        return Err(told.error.clone());
+    // Prefer the row that caused the failure to rows that were skipped because of it.
+    let main = failures.iter().find(|failure| failure.error.code != Code::Cancelled).or(failures.first());
+    let Some(main) = main else { return Ok(()) };
+    let (is_whole, may_try_again) = (failures.len() == count, main.error.code.is_retryable());
+    if is_whole && may_try_again && failures.iter().all(|failure| failure.error == main.error) {
+        return Err(main.error.clone());
     }
     let mut causes: Vec<(&str, Vec<String>)> = Vec::new();
     for failure in failures.iter().take(TOLD_MAX) {
@@ -200,15 +202,15 @@ fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
             None => causes.push((cause, vec![row])),
         }
     }
-    let tell = |(cause, rows): &(&str, Vec<String>)| {
+    let describe = |(cause, rows): &(&str, Vec<String>)| {
         format!("row{} {}: {cause}", if rows.len() > 1 { "s" } else { "" }, rows.join(", "))
     };
-    let mut told_causes: Vec<String> = causes.iter().map(tell).collect();
+    let mut descriptions: Vec<String> = causes.iter().map(describe).collect();
     if failures.len() > TOLD_MAX {
-        told_causes.push("...".into());
+        descriptions.push("...".into());
     }
-    let message = format!("{} of {count} rows were not written: {}", failures.len(), told_causes.join("; "));
-    let (mut code, mut hint) = (told.error.code, told.error.hint.clone());
+    let message = format!("{} of {count} rows were not written: {}", failures.len(), descriptions.join("; "));
+    let (mut code, mut hint) = (main.error.code, main.error.hint.clone());
     if !is_whole && may_try_again {
         (code, hint) = (Code::Unknown, Some("all other rows are written: write only these again".into()));
     }

@@ -1,8 +1,7 @@
 //! The functions `picodata.crud.*`, `picodata.call` and `picodata.bucket_id`.
 //!
-//! In come arguments as MessagePack; each function makes them an operation in the form that box and the wire take,
-//! hands it to the router and writes the result from the tuples that come back. Nothing is decoded into values on the
-//! way.
+//! Each function converts its MessagePack arguments to an operation in the format of box and the wire, passes it to the
+//! router, and builds the result from the returned tuples. Nothing is decoded into values along the way.
 
 pub mod atomic;
 pub mod call;
@@ -18,7 +17,8 @@ use ::crud::wire::Verb;
 use model::{Code, Result, Rights};
 use std::rc::Rc;
 
-/// The table that the first argument names, in the present catalog, for a caller that has these rights on it.
+/// Returns the route of the table named by the first argument, after checking that the caller has the needed
+/// privileges.
 ///
 /// Errors: `Argument`, `NoSuchTable`, `AccessDenied`.
 fn table_of(args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
@@ -30,8 +30,8 @@ fn table_of(args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     Ok(Rc::clone(route))
 }
 
-/// Runs a handler, and once more when the pending schema change has outdated its request. The arguments are kept for
-/// that only while there is one: other calls do not pay for it.
+/// Runs a handler, and retries once if the pending schema change made its request outdated. The arguments are copied
+/// for the retry only while a change is pending, so other calls do not pay for it.
 fn across_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
     if !router::get()?.snapshot().is_changing {
         return handler(call);
@@ -43,7 +43,8 @@ fn across_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<
     }
 }
 
-/// What it takes to change rows so. Whoever names a row by its key reads that key, and may get the old row.
+/// The privileges needed for a write. Naming a row by its key reads that key and may return the old row, so it also
+/// needs SELECT.
 fn rights_to(verb: Verb) -> Rights {
     match verb {
         Verb::Insert => Rights::INSERT,
@@ -53,13 +54,13 @@ fn rights_to(verb: Verb) -> Rights {
     }
 }
 
-/// The form of the result that the options ask for.
+/// The options that determine the form of the result.
 struct Shape {
     projection: Option<Projection>,
     noreturn: bool,
 }
 
-/// The deadline and the shape of the answer that the options ask for.
+/// Extracts the deadline and the form of the result from the options.
 fn read_options(options: &Options<'_>, route: &TableRoute) -> Result<(Deadline, Shape)> {
     let projection = options.projection(&route.layout)?;
     Ok((Deadline::after_ms(options.timeout_ms()), Shape { projection, noreturn: options.noreturn }))

@@ -13,7 +13,7 @@ use model::{BucketId, Result, Rights};
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Bytes that are allocated for a request at once.
+/// The initial capacity of a request's buffer.
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
@@ -40,7 +40,7 @@ pub fn upsert_object(call: &mut Call<'_>) -> Result<()> {
     across_change(call, |call| upsert_row(call, true))
 }
 
-/// An operation ready to leave, and what to do with its answer.
+/// An operation that is ready to send, and the form of its result.
 struct Prepared {
     route: Rc<TableRoute>,
     operation: Vec<u8>,
@@ -58,7 +58,7 @@ impl Prepared {
         write_op_head(&mut self.operation, verb, flags, &self.route.layout.table, elements);
     }
 
-    /// Runs the operation where its bucket lives.
+    /// Runs the operation in the fiber's transaction if it has one, otherwise on the master that owns its bucket.
     fn execute(&self, is_write: bool) -> Result<Reply> {
         atomic::check_bucket(&self.route.layout.table, self.bucket)?;
         if let Some(answer) = atomic::step(&self.route.layout.table, &self.operation) {
@@ -103,7 +103,7 @@ fn write_row(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     prepared.reply(call, Some(tuple))
 }
 
-/// Appends the tuple of a row or an object to the operation and sets the bucket; returns where it lies.
+/// Appends the tuple of a row or an object to the operation and sets the bucket. Returns the tuple's byte range.
 fn append_row(prepared: &mut Prepared, row: &[u8], is_object: bool) -> Result<Range<usize>> {
     let start = prepared.operation.len();
     let (writer, mut reader) = (prepared.route.writer(), Reader::new(row));
@@ -114,7 +114,8 @@ fn append_row(prepared: &mut Prepared, row: &[u8], is_object: bool) -> Result<Ra
     Ok(start..prepared.operation.len())
 }
 
-/// Appends the primary key to the operation and sets the bucket; returns where it lies, None when no row can have it.
+/// Appends the primary key to the operation and sets the bucket. Returns the key's byte range; None when no row can
+/// have it.
 fn append_key(prepared: &mut Prepared, key: &[u8]) -> Result<Option<Range<usize>>> {
     let start = prepared.operation.len();
     let bucket = prepared.route.writer().key(&mut Reader::new(key), &mut prepared.operation)?;
@@ -187,7 +188,7 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
     })
 }
 
-/// `upsert(table, row, operations[, opts])`; returns no rows, as there is no telling which of the two it did.
+/// `upsert(table, row, operations[, opts])`. Returns no rows, because it is not known whether it inserted or updated.
 fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(&mut args, rights_to(Verb::Upsert))?;

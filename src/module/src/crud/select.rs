@@ -30,7 +30,7 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<Found> {
     let bucket = bucket.ok_or_else(|| {
         Error::new(
             Code::InvalidStatement,
-            format!("tx.select names the whole sharding key of table \"{}\"", table.name),
+            format!("tx.select must specify the whole sharding key of table \"{}\"", table.name),
         )
         .with_hint("add conditions with == on its columns, or search in the task's `compute`")
     })?;

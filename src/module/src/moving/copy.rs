@@ -1,4 +1,5 @@
-//! The copy that the destination of a move is given, slice by slice: all rows of the buckets, and again those that change.
+//! Builds the slices that the source of a move sends to the destination: first all rows of the buckets, then the rows
+//! that changed meanwhile.
 
 use super::payload::{Payload, Place, Reach};
 use crate::storage::tracker::{RowKey, Tracker};
@@ -10,18 +11,18 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use wire::message::encode;
 
-/// Changed rows in one slice, and their bytes.
+/// Maximum number and size of changed rows in one slice.
 const CHANGED_MAX: usize = 1_024;
 const CHANGED_BYTES_MAX: usize = 1 << 20;
 
-/// How far the buckets are read.
+/// The progress of the scan over the buckets.
 #[derive(Default)]
 struct Scan {
     buckets: Vec<BucketId>,
     place: Place,
-    /// Whether all were read once.
+    /// Whether every bucket has been read once.
     is_through: bool,
-    /// Buckets that go again as a whole, to an older build.
+    /// Buckets to resend in full, for a destination that runs an older build.
     again: BTreeSet<BucketId>,
 }
 
@@ -30,7 +31,7 @@ pub struct Copy {
     pub rounds: Rounds,
     buckets: BucketRange,
     scan: Scan,
-    /// The answer with the latest slice, and how often it was asked for again.
+    /// The response with the latest slice, and how often it was requested again.
     latest: (Vec<u8>, u32),
 }
 
@@ -56,7 +57,7 @@ impl Slice<'_> {
         true
     }
 
-    /// Reads on; returns whether nothing is left to read.
+    /// Continues the scan; returns whether nothing is left to read.
     fn scan(&mut self) -> bool {
         let (scan, before) = (&mut *self.scan, self.payload.size());
         if scan.place.at == scan.buckets.len() {
@@ -79,7 +80,7 @@ impl Copy {
         self.scan.is_through
     }
 
-    /// Takes over which rows have changed. Errors: `Conflict` when that is not known; the copy is given up.
+    /// Collects the keys of changed rows. Errors: `Conflict` when changes were missed; the copy is then abandoned.
     pub fn note_changes(&mut self, tracker: &Tracker, is_closed: bool) -> Result<()> {
         let keys = tracker.take(is_closed).inspect_err(|_| self.machine.give_up_copy())?;
         if self.machine.writes() {
@@ -88,8 +89,8 @@ impl Copy {
         Ok(())
     }
 
-    /// Returns `[pulled, catalog version, payload]`, and how many of its bytes are sent for the first time. Only a slice that
-    /// is read while the buckets are closed can be the last.
+    /// Returns the response `[pulled, catalog version, payload]`, and how many of its bytes are sent for the first
+    /// time. Only a slice read while the buckets are closed can be the last.
     pub fn answer(&mut self, view: &MoveView, pull: &Pull, reach: Reach, is_closed: bool) -> Result<(Vec<u8>, usize)> {
         let backlog = self.machine.backlog();
         let slice = RefCell::new(Slice {
@@ -117,8 +118,8 @@ impl Copy {
         }
         self.rounds.sent(changed);
         let pulled = match answer {
-            Answer::Nothing => return Err(Error::new(Code::Conflict, "the pull is one from long ago")),
-            // An older build can not store a part that has the unique key of a row in an earlier one.
+            Answer::Nothing => return Err(Error::new(Code::Conflict, "the pull request is outdated")),
+            // An older build cannot store a part in which a row has the same unique key as a row of an earlier part.
             Answer::SendAgain if reach == Reach::Parts && self.latest.1 > 1 => {
                 Pulled::StartOver { copy: pull.copy.clone() }
             }

@@ -1,4 +1,5 @@
-//! The side that receives buckets: one fiber a move, which wipes, pulls, stores, has the move finished, and opens.
+//! The destination of a bucket move. One fiber per move deletes leftover rows, pulls and stores slices, proposes the
+//! change of owner, and opens the buckets for writes.
 
 use super::troubles::{self, Subject};
 use super::{PULL_DOOR, RELEASE_DOOR, check_tenure, delete_rows, intake, my_tenure, view};
@@ -14,18 +15,18 @@ use sharding::receipts::Receipt;
 use wire::message::{decode, encode};
 
 const CALL_TIMEOUT_MS: u64 = 10_000;
-/// How soon something is tried again that could not be done.
+/// The pause before a failed step is retried.
 const PAUSE_MS: u64 = 20;
 /// The pause after a part of a slice that could not be fetched or stored: the disk may be full.
 const STEP_PAUSE_MS: u64 = 100;
-/// The pause where an operator has to do something first.
+/// The pause after an error that needs an operator's action.
 const TROUBLE_PAUSE_MS: u64 = 60_000;
 
 /// A slice, or a part of it.
 struct Part {
     pulled: Pulled<BucketId>,
     payload: Vec<u8>,
-    /// Whether the slice goes on behind this part.
+    /// Whether the slice has further parts.
     has_more: bool,
 }
 
@@ -40,7 +41,7 @@ impl Worker {
         Self { node, record, me }
     }
 
-    /// Works until the move is over, or this instance is not the one to do it any more.
+    /// Runs until the move ends or this instance's tenure as master does.
     pub fn run(&self) -> Result<()> {
         let mut seen = self.node.state();
         let (mut machine, mut command) = Destination::new(self.me.clone(), &view(&seen, &self.record));
@@ -71,7 +72,7 @@ impl Worker {
                 command = machine.applied(&view(&seen, &self.record)).or(command);
             }
             if command.is_none() {
-                // Nothing came of it, or the catalog has to go on: whichever is first.
+                // Retry after the pause or the next catalog change, whichever comes first.
                 self.node.catalog.changed.wait(if machine.writes() {
                     Deadline::NEVER
                 } else {
@@ -90,7 +91,7 @@ impl Worker {
                 Ok(machine.wiped())
             }
             DestinationCommand::Pull(pull) => self.pull(machine, &pull),
-            // `pull` stores what it brings; the machine says so once.
+            // `pull` has already stored the slice.
             DestinationCommand::Store { number } => Ok(machine.stored(number)),
             DestinationCommand::ProposeFinish { source, destination } => {
                 check_tenure(self.node, &self.me)?;
@@ -110,7 +111,8 @@ impl Worker {
         }
     }
 
-    /// The source sends whole buckets, and one is too large. Each attempt brings it all the same, so there are few.
+    /// Reports that a bucket is too large for a source that sends whole buckets, and pauses for long: every attempt
+    /// transfers the bucket again.
     fn wait_in_trouble(&self, error: Error) {
         let hint = format!("run this version of the module on the instances of {} too", self.record.from);
         troubles::note(Subject::Move(self.record.id), &error.with_hint(hint));
@@ -126,7 +128,7 @@ impl Worker {
         crate::node::propose::propose(self.node, &Entry::new(op), deadline, deadline).map(|_| None)
     }
 
-    /// Asks for the next slice and stores its rows before the machine hears of the next step.
+    /// Pulls the next slice and stores its rows before the state machine takes its next step.
     fn pull(&self, machine: &mut Destination, pull: &Pull) -> Result<Option<DestinationCommand>> {
         let part = self.ask(pull, 0)?;
         let next = machine.answered(&part.pulled);
@@ -142,7 +144,7 @@ impl Worker {
         Ok(next)
     }
 
-    /// Stores a slice: the part that is here, and those behind it.
+    /// Stores a slice: the given part, then all following parts.
     fn store_parts(&self, pull: &Pull, mut part: Part) -> Result<()> {
         for number in 1.. {
             self.patiently(|| intake::store(&part.payload))?;
@@ -152,16 +154,17 @@ impl Worker {
             }
             let next = self.patiently(|| self.ask(pull, number))?;
             if next.pulled != part.pulled {
-                return Err(Error::new(Code::Conflict, "the source has gone on to something else"));
+                return Err(Error::new(Code::Conflict, "the source has moved on to another slice"));
             }
             part = next;
         }
         Ok(())
     }
 
-    /// Tries a step of a slice again for as long as the slice is wanted.
+    /// Retries a step of a slice for as long as the slice is still needed.
     ///
-    /// Errors: the last attempt's, when the move is over, one of the sides has another master, or no attempt can help.
+    /// Errors: the last attempt's error, when the move has ended, either side has a new master, or the error is
+    /// permanent.
     fn patiently<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
         let source = self.node.state().topology.tenure(&self.record.from);
         loop {
@@ -170,12 +173,12 @@ impl Worker {
                 Err(error) => error,
             };
             let state = self.node.state();
-            let goes_on = my_tenure(self.node, &state).as_ref() == Some(&self.me)
+            let is_needed = my_tenure(self.node, &state).as_ref() == Some(&self.me)
                 && state.topology.tenure(&self.record.from) == source
                 && state.placement.moves.get(&self.record.id).is_some_and(|m| m.phase == MovePhase::Copying);
             // A bucket that was written to between two parts may have the same unique key in both.
             let is_final = matches!(error.code, Code::Conflict | Code::DuplicateKey | Code::LimitExceeded);
-            if !goes_on || is_final || fiber::is_cancelled() {
+            if !is_needed || is_final || fiber::is_cancelled() {
                 return Err(error);
             }
             troubles::note(Subject::Move(self.record.id), &error);
@@ -183,7 +186,7 @@ impl Worker {
         }
     }
 
-    /// Asks for a part of a slice. Only some older builds make more than one.
+    /// Requests one part of a slice. Only some older builds send more than one.
     fn ask(&self, pull: &Pull, part: u64) -> Result<Part> {
         let mut args = Vec::new();
         let takes_parts = protocol::own() >= protocol::PARTS;
@@ -201,7 +204,7 @@ impl Worker {
         let mut reader = Reader::new(&answer);
         let elements = reader.array_len()?;
         let pulled: Pulled<BucketId> = decode(reader.bin()?)?;
-        // A table that this instance has not heard of yet would be taken for one that was dropped.
+        // A table that this instance does not know yet would be mistaken for a dropped one.
         let version = reader.uint()?;
         let deadline = Deadline::after_ms(CALL_TIMEOUT_MS);
         self.node.wait_for(deadline, "the catalog of the other side", |s| (s.version >= version).then_some(()))?;
@@ -219,13 +222,13 @@ impl Worker {
     }
 
     /// Calls an RPC of the source's master.
-    fn call(&self, door: &str, args: &[u8]) -> Result<Vec<u8>> {
+    fn call(&self, endpoint: &str, args: &[u8]) -> Result<Vec<u8>> {
         let state = self.node.state();
         let source = state.topology.replicaset(&self.record.from)?.master.clone();
         let source = source.ok_or_else(|| {
             Error::new(Code::NoMaster, format!("replicaset \"{}\" has no master just now", self.record.from))
         })?;
         let recipient = Recipient::from(state.topology.instance(&source)?);
-        self.node.call(&recipient, door, args, Deadline::after_ms(CALL_TIMEOUT_MS)).map_err(CallError::for_read)
+        self.node.call(&recipient, endpoint, args, Deadline::after_ms(CALL_TIMEOUT_MS)).map_err(CallError::for_read)
     }
 }

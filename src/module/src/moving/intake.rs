@@ -1,4 +1,4 @@
-//! Payloads stored at their destination, where no query reads them yet.
+//! Stores received payloads at the destination, where no query reads the rows yet.
 
 use super::sweep::{self, SLICE_BYTES, WRITE_ROWS, key_of};
 use crate::host::Space;
@@ -19,9 +19,10 @@ struct Change<'a> {
     is_put: bool,
 }
 
-/// Makes the rows what a payload says, a few at a time. All members in sync have them when this returns. May be done again.
+/// Applies a payload in small transactions, and waits until all members in sync have it. Idempotent.
 ///
-/// Errors: `NotReady` while the rows have seen a truncation that is yet to be done here; what Tarantool says; `Unknown`.
+/// Errors: `NotReady` when the rows are from after a truncation that is not yet applied here; any Tarantool error;
+/// `Unknown`.
 pub fn store(payload: &[u8]) -> Result<()> {
     let tables = storage::get()?.tables();
     let (mut reader, mut changes) = (Reader::new(payload), Vec::new());
@@ -41,14 +42,17 @@ fn read_entry<'a>(
 ) -> Result<()> {
     let list = |reader: &mut Reader<'a>| (0..reader.array_len()?).map(|_| reader.raw()).collect::<Result<Vec<_>>>();
     let (elements, table, truncation, tuples) = (reader.array_len()?, reader.uint()?, reader.uint()?, list(reader)?);
-    let goes_on = elements > 3 && reader.bool()?;
+    let keeps_other_rows = elements > 3 && reader.bool()?;
     let keys = if elements > 4 { list(reader)? } else { Vec::new() };
     // The catalog here is at least as new as that of the rows: a table that is not known was dropped since.
     let Some(layout) = TableId::try_from(table).ok().and_then(|id| tables.get(id)) else { return Ok(()) };
     if !storage::get()?.truncations.has_seen(layout.table.id, truncation) {
-        return Err(Error::new(Code::NotReady, format!("table \"{}\" is not emptied here yet", layout.table.name)));
+        return Err(Error::new(
+            Code::NotReady,
+            format!("table \"{}\" is not yet truncated on this instance", layout.table.name),
+        ));
     }
-    if !goes_on {
+    if !keeps_other_rows {
         write(&std::mem::take(changes))?;
         sweep::delete(std::slice::from_ref(layout), BucketRange::new(bucket, bucket), |_, _| true, || Ok(()))?;
     }
@@ -80,7 +84,7 @@ impl Change<'_> {
             return Ok(());
         }
         if !self.is_put {
-            // Vinyl takes no statement well that changes nothing.
+            // Vinyl mishandles statements that change nothing, so look the row up first.
             return space.get(0, self.bytes)?.map_or(Ok(()), |_| space.delete(0, self.bytes).map(drop));
         }
         memory::admit(self.bytes.len(), || table.engine == Engine::Vinyl)?;
@@ -88,7 +92,8 @@ impl Change<'_> {
         space.replace(self.bytes).map(drop)
     }
 
-    /// A row here with the same key of a unique index has changed at the source since it was sent, so it will come again.
+    /// Deletes local rows that conflict with this one in a unique index. They have changed at the source since they
+    /// were sent, so they will be sent again.
     fn evict_rivals(&self) -> Result<()> {
         let space = Space(self.layout.table.id);
         for index in self.layout.table.indexes.iter().filter(|index| index.unique) {
@@ -98,8 +103,8 @@ impl Change<'_> {
             let mut key = Vec::new();
             write_array_len(&mut key, values.len());
             key.extend(values.concat());
-            if let Some(rival) = space.get(index.id, &key)? {
-                space.delete(0, &key_of(self.layout, &rival.to_vec())?)?;
+            if let Some(conflicting) = space.get(index.id, &key)? {
+                space.delete(0, &key_of(self.layout, &conflicting.to_vec())?)?;
             }
         }
         Ok(())

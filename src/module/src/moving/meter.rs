@@ -1,7 +1,7 @@
-//! Keeps the sizes of this replicaset's buckets, and tells them: `picodata.peer.census`.
+//! Estimates the sizes of this replicaset's buckets and reports them through `picodata.peer.census`.
 //!
-//! The master counts and measures as `sharding::sizes::Tally` describes. Replicas copy its figures, and every member keeps
-//! them in a file, so that the next master begins with them. They are hints: none of this is in the log.
+//! The master counts and samples as described in `sharding::sizes`. Replicas copy its figures, and every member saves
+//! them in a file, so that the next master can start from them. They are only hints, and are not written to any log.
 
 use super::sweep::{self, Sweep};
 use super::{relocation, troubles};
@@ -21,19 +21,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
-/// Takes the revision of the readings that the asker has; returns a `Census`.
+/// Takes the revision of the readings that the caller has; returns a `SizeReport`.
 pub const DOOR: &str = "picodata.peer.census";
 
 const FILE_NAME: &str = "picodata.sizes";
 /// How often replicas copy the sizes, and the file is written if they have changed.
 const KEEP_MS: u64 = 5_000;
-/// Less than this is measured again in no time.
+/// Sizes below this total are not saved: measuring them again is fast.
 const KEPT_BYTES_MIN: u64 = 1 << 20;
 const ASK_MS: u64 = 500;
-/// What a row takes beside its fields, and in each index.
+/// The memory overhead of a tuple, and of its entry in each index.
 const TUPLE_BYTES: u64 = 16;
 const ENTRY_BYTES: u64 = 20;
-/// Measuring rests after this much work, for so many times as long: less while it is the only way to know a size.
+/// After this much work, sampling sleeps for a multiple of that time: a smaller multiple when no other estimate exists.
 const SLICE_NS: u64 = 200_000;
 const REST: f64 = 50.0;
 const REST_URGENT: f64 = 5.0;
@@ -42,14 +42,14 @@ const TABLES_A_CALL: usize = 200;
 #[derive(Default)]
 struct Figures {
     tally: Tally,
-    /// The versions of the placement and the schema that the tally goes by.
+    /// The versions of the placement and the schema that the tally is based on.
     versions: (u64, u64),
     /// The tables that have rows.
     tables: Rc<[Arc<Layout>]>,
-    /// Their bytes in memory at the last count, unless rows of moves were among them; and when that was.
+    /// Their bytes in memory at the last count (None if rows of moves were included), and the time of that count.
     bytes: Option<u64>,
     counted_s: f64,
-    /// What the cells that were measured since the last census were taken for, and what they had.
+    /// The estimated and the measured total size of the cells sampled since the last report.
     corrected: (u64, u64),
     told: (u64, Vec<Reading>),
     kept: Vec<Reading>,
@@ -70,30 +70,30 @@ thread_local! {
 /// Starts the fiber.
 pub fn start(node: &'static Node) -> Result<()> {
     let (figures, worked_ns) = Default::default();
-    let meter = &*Box::leak(Box::new(Meter { node, storage: storage::get()?, figures, worked_ns, due: Due::new()? }));
-    METER.set(Some(meter));
+    let sampler = &*Box::leak(Box::new(Meter { node, storage: storage::get()?, figures, worked_ns, due: Due::new()? }));
+    METER.set(Some(sampler));
     on_change(&node.state());
     let kept = std::fs::read(restart::data_folder()?.join(FILE_NAME)).unwrap_or_default();
-    meter.figures.borrow_mut().tally.adopt(&decode::<Vec<Reading>>(&kept).unwrap_or_default());
+    sampler.figures.borrow_mut().tally.adopt(&decode::<Vec<Reading>>(&kept).unwrap_or_default());
     fiber::spawn("pico_meter", move || {
         while !fiber::is_cancelled() {
             let until = Deadline::after_ms(KEEP_MS);
             while !until.has_passed() && !fiber::is_cancelled() {
-                if !meter.measure_next().inspect_err(|error| log::debug!("sizes: {error}")).unwrap_or(false) {
-                    meter.due.wait_until(until);
+                if !sampler.measure_next().inspect_err(|error| log::debug!("sizes: {error}")).unwrap_or(false) {
+                    sampler.due.wait_until(until);
                 }
             }
-            meter.keep().unwrap_or_else(|error| log::debug!("sizes are not kept: {error}"));
+            sampler.keep().unwrap_or_else(|error| log::debug!("sizes are not kept: {error}"));
         }
     })
     .map(drop)
 }
 
-/// The catalog changed.
+/// Updates the owned buckets after a catalog change, and marks the sizes as uncertain if the schema changed.
 pub(super) fn on_change(state: &State) {
-    let Some(meter) = METER.get() else { return };
-    let Some(me) = state.topology.instances.get(&meter.node.me.name) else { return };
-    let mut figures = meter.figures.borrow_mut();
+    let Some(sampler) = METER.get() else { return };
+    let Some(me) = state.topology.instances.get(&sampler.node.me.name) else { return };
+    let mut figures = sampler.figures.borrow_mut();
     let (placement, schema) = std::mem::replace(&mut figures.versions, (state.placement.version, state.schema.version));
     if let Some(map) = state.placement.map(&me.tier).filter(|_| placement != state.placement.version) {
         figures.tally.own(Grid::new(map.buckets()), map.owned_by(&me.replicaset).map(|range| range.buckets));
@@ -106,22 +106,24 @@ pub(super) fn on_change(state: &State) {
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let [known]: [u64; 1] = decode(call.args())?;
-    let meter =
-        METER.get().filter(|meter| meter.is_master()).ok_or_else(|| Error::new(Code::NoMaster, "this is no master"))?;
-    call.reply(&compact(&meter.census(known)?)?)
+    let sampler = METER
+        .get()
+        .filter(|sampler| sampler.is_master())
+        .ok_or_else(|| Error::new(Code::NoMaster, "this instance is not a master"))?;
+    call.reply(&compact(&sampler.census(known)?)?)
 }
 
-/// Asks a master. `known` is the revision of the readings that need not come again.
+/// Requests a master's size report. Readings are omitted if their revision equals `known`.
 pub fn ask(node: &Node, master: &InstanceName, known: u64) -> Result<Census> {
     decode(&node.request(master, DOOR, &encode(&[known])?, Deadline::after_ms(ASK_MS))?)
 }
 
-/// Without the names of fields, which would be most of it.
+/// Encodes without field names, which would make up most of the size.
 fn compact(value: &impl serde::Serialize) -> Result<Vec<u8>> {
-    rmp_serde::to_vec(value).map_err(|error| Error::internal(format!("sizes can not be encoded: {error}")))
+    rmp_serde::to_vec(value).map_err(|error| Error::internal(format!("sizes cannot be encoded: {error}")))
 }
 
-/// What a row of this table takes beside its fields.
+/// The memory that a row of this table uses in addition to its fields.
 pub(super) fn overhead(layout: &Layout) -> u64 {
     TUPLE_BYTES + ENTRY_BYTES * (1 + layout.table.indexes.len() as u64)
 }
@@ -177,12 +179,12 @@ impl Meter {
         if readings != figures.told.1 {
             figures.told = (random::number() as u64, readings);
         }
-        let (supposed, found) = std::mem::take(&mut figures.corrected);
+        let (estimated, found) = std::mem::take(&mut figures.corrected);
         Ok(Census {
             version: state.version,
             revision: figures.told.0,
             readings: if figures.told.0 == known { Vec::new() } else { figures.told.1.clone() },
-            is_rough: supposed.abs_diff(found) * 20 > found,
+            is_rough: estimated.abs_diff(found) * 20 > found,
             used_bytes,
             row_bytes,
             sending: relocation::progress(),
@@ -195,7 +197,7 @@ impl Meter {
         Ok(self.node.state().schema.pending.is_some() || decode(&setup::call("is_dumping", &[0x90])?)?)
     }
 
-    /// Measures one cell; false when none is due, or it has to wait.
+    /// Measures one cell. Returns false when none is due, or measuring must wait.
     fn measure_next(&self) -> Result<bool> {
         let (tables, grid, (cell, is_unknown)) = {
             let Figures { tables, tally, .. } = &mut *self.figures.borrow_mut();
@@ -224,8 +226,8 @@ impl Meter {
             }
         }
         let Figures { tally, corrected, .. } = &mut *self.figures.borrow_mut();
-        if let Some(supposed) = tally.measured(cell, owned as u32, size) {
-            *corrected = (corrected.0 + supposed.total(), corrected.1 + size.total());
+        if let Some(estimated) = tally.measured(cell, owned as u32, size) {
+            *corrected = (corrected.0 + estimated.total(), corrected.1 + size.total());
         }
         Ok(true)
     }
@@ -233,25 +235,27 @@ impl Meter {
     fn rest(&self, began_ns: u64, is_urgent: bool) {
         self.worked_ns.set(self.worked_ns.get() + clock::precise_ns() - began_ns);
         if self.worked_ns.get() >= SLICE_NS {
-            // Most of a very long slice was another process's time.
+            // Cap the pause: a very long slice was mostly time given to other processes.
             fiber::sleep(
                 self.worked_ns.take().min(5 * SLICE_NS) as f64 / 1e9 * if is_urgent { REST_URGENT } else { REST },
             );
         }
     }
 
+    /// Copies the master's sizes if this is a replica, and saves the sizes to the file.
     fn keep(&self) -> Result<()> {
         let state = self.node.state();
         let master = &state.topology.replicaset(&state.topology.instance(&self.node.me.name)?.replicaset)?.master;
         if let Some(master) = master.as_ref().filter(|master| state.has_tiers() && **master != self.node.me.name) {
-            let census = ask(self.node, master, 0)?;
-            // The master's log still has the rows that it has deleted since.
-            let fits = census.used_bytes < governor::fill_limit(self.node.config.memtx_memory_bytes);
+            let report = ask(self.node, master, 0)?;
+            // The master's WAL still contains rows that it has since deleted, so rejoining needs less memory than
+            // replaying it.
+            let fits = report.used_bytes < governor::fill_limit(self.node.config.memtx_memory_bytes);
             if fits && !self.node.facts.lacks_memory_until.get().has_passed() {
                 history::give_up(self.node, "its log needs more memory than its present rows".into())?;
             }
             let mut figures = self.figures.borrow_mut();
-            figures.tally.adopt(&census.readings);
+            figures.tally.adopt(&report.readings);
             figures.bytes = None;
         }
         let mut figures = self.figures.borrow_mut();
@@ -259,7 +263,7 @@ impl Meter {
             figures.tally.readings().into_iter().map(|(cell, size, _)| (cell, size, None)).collect();
         if readings != figures.kept && readings.iter().map(|(_, size, _)| size.total()).sum::<u64>() >= KEPT_BYTES_MIN {
             let (path, bytes) = (restart::data_folder()?, compact(&readings)?);
-            // A busy disk must not hold up the tx thread, and a file that is lost only costs measuring.
+            // A busy disk must not block the tx thread, and losing the file only costs new measurements.
             crate::bridge::threads::handle()?.spawn_blocking(move || folder::keep_note(&path, FILE_NAME, &bytes));
             figures.kept = readings;
         }

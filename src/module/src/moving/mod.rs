@@ -1,8 +1,8 @@
-//! Moves of buckets carried out: the two state machines of the crate `sharding` over this instance's storage and
-//! connections.
+//! Executes bucket moves: drives the source and destination state machines of the crate `sharding` with this instance's
+//! storage and connections.
 //!
-//! Each side runs on the master of its replicaset, and starts over there after a restart or a change of master.
-//! `relocation` takes rows to other tiers, and `meter` keeps the sizes that moves are planned by.
+//! Each side runs on the master of its replicaset, and starts over after a restart or a change of master. `relocation`
+//! moves rows to other tiers, and `size_sampler` estimates the bucket sizes that moves are planned from.
 
 mod copy;
 mod destination;
@@ -30,11 +30,11 @@ pub const PULL_DOOR: &str = "picodata.peer.move_pull";
 pub const RELEASE_DOOR: &str = "picodata.peer.move_release";
 
 thread_local! {
-    /// Moves to here that a fiber carries out, by the tenure that it began in.
+    /// Incoming moves that have a running fiber, each with the tenure in which it started.
     static ARRIVING: RefCell<HashSet<(MoveId, Tenure)>> = RefCell::default();
 }
 
-/// What the catalog says about a move.
+/// Returns the catalog's state of a move.
 fn view(state: &State, m: &Move) -> MoveView {
     let record = state.placement.moves.get(&m.id);
     MoveView {
@@ -53,7 +53,7 @@ fn my_tenure(node: &Node, state: &State) -> Option<Tenure> {
     (tenure.instance == node.me.name && tenure.incarnation == node.facts.incarnation.get()).then_some(tenure)
 }
 
-/// Errors: `Conflict` when what was begun in this tenure must not go on.
+/// Errors: `Conflict` when the tenure has ended or the fiber was cancelled.
 fn check_tenure(node: &Node, tenure: &Tenure) -> Result<()> {
     let lasts = my_tenure(node, &node.state()).as_ref() == Some(tenure) && !fiber::is_cancelled();
     if lasts { Ok(()) } else { Err(Error::new(Code::Conflict, format!("{tenure} is not the master any more"))) }
@@ -70,7 +70,7 @@ fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Res
     sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
 }
 
-/// The catalog changed. Called on Raft's fiber; does not wait.
+/// Starts and updates the work on moves after a catalog change. Called on Raft's fiber; does not wait.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
     troubles::forget(state);
     meter::on_change(state);
@@ -93,11 +93,11 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
                 log::warn!("move {id}: {error}");
             }
             ARRIVING.with_borrow_mut(|arriving| arriving.remove(&name));
-            // The catalog may have gone on meanwhile.
+            // The catalog may have changed meanwhile.
             on_change(node, &node.state());
         });
         if let Err(error) = spawned {
-            log::warn!("moves: no fiber: {error}");
+            log::warn!("moves: cannot start a fiber: {error}");
         }
     }
 }

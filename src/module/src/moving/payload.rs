@@ -1,11 +1,11 @@
-//! Rows as they travel.
+//! The format in which moves and relocations transfer rows.
 //!
-//! A payload is a MessagePack array of `[bucket, [[table id, truncation, [tuple, ...]], ...]]`, where the truncation is
-//! the last one of the table that the rows have seen. The two sides apply the catalog at different times: rows from
-//! before a truncation must not come back behind it, and rows from after it must not go with it.
+//! A payload is a MessagePack array of `[bucket, [[table id, truncation, [tuple, ...]], ...]]`, where `truncation` is
+//! the last one applied to the rows. The two sides apply the catalog at different times: rows read before a truncation
+//! must not reappear after it, and rows read after it must not be deleted by it.
 //!
-//! Such an entry replaces all rows of its table in its bucket. With `true` as a fourth element the other rows stay, and a
-//! fifth lists keys to delete.
+//! Each entry replaces all rows of its table in its bucket. If a fourth element is `true` the other rows are kept, and
+//! a fifth element lists keys to delete.
 
 use super::sweep::{self, SLICE_BYTES, bucket_key, key_of};
 use crate::host::{IteratorKind, Space};
@@ -18,10 +18,10 @@ use model::msgpack::{write_array_len, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result, TableId};
 use std::sync::Arc;
 
-/// What a payload may have for an instance that takes whole buckets only: all of it is one message.
+/// Maximum payload size for a receiver that accepts only whole buckets: the payload is one message.
 const WHOLE_BYTES_MAX: usize = 255 << 20;
 
-/// What the receiver's build takes.
+/// The smallest unit of transfer that the receiver's build supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// Whole buckets.
@@ -39,19 +39,19 @@ struct Last {
     key: Vec<u8>,
 }
 
-/// Where reading goes on in a list of buckets.
+/// The position of a read in a list of buckets.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
-    /// The number of the bucket in the list.
+    /// The index of the bucket in the list.
     pub at: usize,
     behind: Option<Last>,
 }
 
-/// Rows on their way out.
+/// A payload that is being built.
 pub struct Payload {
     pub reach: Reach,
     bytes: Vec<u8>,
-    /// The buckets in it.
+    /// The number of bucket entries.
     count: usize,
     /// The size at which reading stops.
     bytes_max: usize,
@@ -71,7 +71,7 @@ impl Payload {
         out.extend_from_slice(&self.bytes);
     }
 
-    /// Adds a row as it is now, or that it is gone. Yields for vinyl.
+    /// Adds the current version of a changed row, or its deletion. Yields for vinyl.
     pub fn add_changed(&mut self, RowKey { table, key, bucket }: &RowKey) -> Result<()> {
         match Space(*table).get(0, key) {
             Ok(Some(tuple)) => self.add_tuple(*table, *bucket, &tuple.to_vec()),
@@ -107,22 +107,22 @@ impl Payload {
         self.count += 1;
     }
 
-    /// Reads on from `place` for a slice, or until the buckets are over. Does not yield, but for vinyl tables.
+    /// Reads one slice from `position`, or up to the end of the buckets. Yields only for vinyl tables.
     ///
-    /// Errors: `LimitExceeded` for a bucket that is too large to go whole; what Tarantool says.
-    pub fn read(&mut self, buckets: &[BucketId], place: &mut Place) -> Result<()> {
+    /// Errors: `LimitExceeded` for a bucket that is too large to send whole; any Tarantool error.
+    pub fn read(&mut self, buckets: &[BucketId], position: &mut Place) -> Result<()> {
         let layouts = sweep::sharded_tables()?;
         self.bytes_max = self.size() + SLICE_BYTES;
-        while let Some(&bucket) = buckets.get(place.at).filter(|_| self.size() < self.bytes_max) {
-            place.behind = self.read_bucket(&layouts, bucket, place.behind.take())?;
-            if place.behind.is_none() {
-                place.at += 1;
+        while let Some(&bucket) = buckets.get(position.at).filter(|_| self.size() < self.bytes_max) {
+            position.behind = self.read_bucket(&layouts, bucket, position.behind.take())?;
+            if position.behind.is_none() {
+                position.at += 1;
             }
         }
         Ok(())
     }
 
-    /// Appends the rows of one bucket, and says behind which one it ended if there may be more.
+    /// Appends the rows of one bucket. Returns the last row read if there may be more.
     fn read_bucket(&mut self, layouts: &[Arc<Layout>], bucket: BucketId, behind: Option<Last>) -> Result<Option<Last>> {
         let (mut tables, mut count, mut last) = (Vec::new(), 0, None);
         let first = behind.as_ref().map_or(0, |behind| behind.table);
@@ -131,13 +131,13 @@ impl Payload {
             let behind = behind.as_ref().filter(|behind| behind.table == id);
             let (mut rows, mut row_count) = (Vec::new(), 0);
             last = self.read_table(layout, bucket, behind, tables.len(), (&mut rows, &mut row_count))?;
-            let goes_on = behind.is_some() || self.reach == Reach::Rows;
-            write_array_len(&mut tables, if goes_on { 4 } else { 3 });
+            let keeps_other_rows = behind.is_some() || self.reach == Reach::Rows;
+            write_array_len(&mut tables, if keeps_other_rows { 4 } else { 3 });
             write_uint(&mut tables, id.into());
             write_uint(&mut tables, truncation::seen(id));
             write_array_len(&mut tables, row_count);
             tables.append(&mut rows);
-            if goes_on {
+            if keeps_other_rows {
                 write_bool(&mut tables, true);
             }
             count += 1;
@@ -150,7 +150,7 @@ impl Payload {
         Ok(last)
     }
 
-    /// Reads rows of a bucket from one table, beside the given number of bytes of others.
+    /// Reads a bucket's rows from one table. `others` is the number of bytes already read from other tables.
     fn read_table(
         &self,
         layout: &Layout,
@@ -180,7 +180,7 @@ impl Payload {
             }
             if self.reach == Reach::Buckets {
                 let mib = WHOLE_BYTES_MAX >> 20;
-                let message = format!("bucket {bucket} has more than the {mib} MiB that go at once");
+                let message = format!("bucket {bucket} exceeds the {mib} MiB that can be sent at once");
                 return Err(Error::new(Code::LimitExceeded, message));
             }
             let key = key_of(layout, &rows[start..])?;

@@ -1,4 +1,5 @@
-//! The side that gives buckets away: answers pulls, closes, deletes its copy.
+//! The source of a bucket move: serves the destination's pulls, closes the buckets for writes, and deletes its own
+//! copy.
 
 use super::copy::Copy;
 use super::payload::Reach;
@@ -19,27 +20,28 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use wire::message::decode;
 
-/// How long a destination that can not take a bucket is told so before the rows are read again.
+/// How long the error for an oversized bucket is returned from cache before the rows are read again.
 const REFUSED_MS: u64 = 60_000;
-/// How long a call waits here: less than its caller does.
+/// How long a handler waits; shorter than its caller's timeout.
 const WAIT_MS: u64 = 5_000;
 /// Tables that get their triggers in one turn of the loop.
 const TABLES_A_TURN: usize = 20;
 
-/// A move out of here.
+/// An outgoing move.
 struct Leaving {
     record: Move,
     storage: &'static Storage,
     /// A slice is being read: for vinyl that yields, with the copy borrowed.
     is_busy: Cell<bool>,
-    /// The catalog changed meanwhile, and the machine has not been told.
+    /// The catalog changed during that read, and the state machine has not been updated.
     is_behind: Cell<bool>,
     copy: RefCell<Copy>,
-    /// From the first pull on, with whether the writes from before it have ended.
+    /// The tracker, created at the first pull, and whether all writes that began before it have ended.
     tracker: RefCell<Option<(Rc<Tracker>, bool)>>,
-    /// Until when the buckets are closed for the rest of the copy; None while they take writes, or are closed for good.
+    /// The time at which closed buckets reopen if the copy is not finished; None while they are open, or closed for
+    /// good.
     closed_until: Cell<Option<Deadline>>,
-    /// Why a destination that takes whole buckets gets nothing, and until when that is not tried again.
+    /// The cached error for a destination that accepts only whole buckets, and its expiry time.
     refused: RefCell<Option<(Deadline, Error)>>,
 }
 
@@ -50,7 +52,7 @@ impl Leaving {
         Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, refused })
     }
 
-    /// The tracker, which is told of every change that a scan from now on could miss.
+    /// Returns the tracker, once it is sure to see every change that a scan starting now could miss.
     fn track(&self) -> Result<Rc<Tracker>> {
         let new = || (Tracker::new(self.storage, self.record.buckets, |_, tuple| bucket_of_stored(tuple).ok()), false);
         let (tracker, is_ready) = self.tracker.borrow_mut().get_or_insert_with(new).clone();
@@ -65,29 +67,30 @@ impl Leaving {
         Ok(tracker)
     }
 
-    /// Closes the buckets for the rest of the copy, for `closed_ms` at most, and waits for the writes under way.
+    /// Closes the buckets for the rest of the copy, for at most `closed_ms`, and waits for the writes in flight.
     ///
     /// Errors: `Timeout` when they do not end in time; the buckets are open again then.
     fn close(self: &Rc<Self>, closed_ms: u64) -> Result<()> {
         let until = Deadline::after_ms(closed_ms);
         self.closed_until.set(Some(until));
         let closed = self.storage.close(self.record.id, self.record.buckets, until).and_then(|()| {
-            // The destination may never ask for more.
-            let leaving = Rc::downgrade(self);
+            // Reopen on a timer: the destination may never pull again.
+            let outgoing = Rc::downgrade(self);
             fiber::spawn("pico_move_close", move || {
                 fiber::sleep(until.left_s());
-                leaving.upgrade().inspect(|leaving| leaving.open_if(|now| now <= until));
+                outgoing.upgrade().inspect(|outgoing| outgoing.open_if(|now| now <= until));
             })
         });
         closed.map(drop).inspect_err(|_| self.open_if(|_| true))
     }
 
-    /// Takes writes again before all was sent. What is being read right now looks itself, later.
+    /// Reopens the buckets before the copy is finished. Does nothing during a read, which checks the deadline itself
+    /// afterwards.
     fn open_if(&self, is_late: impl Fn(Deadline) -> bool) {
         if let Ok(mut copy) = self.copy.try_borrow_mut()
             && self.closed_until.get().is_some_and(is_late)
         {
-            log::info!("move {}: writes go on, the rest of the copy takes too long", self.record.id);
+            log::info!("move {}: writes resume, the rest of the copy takes too long", self.record.id);
             copy.rounds.opened_again();
             self.reopen();
         }
@@ -98,7 +101,7 @@ impl Leaving {
         self.storage.reopen(self.record.id, self.record.buckets);
     }
 
-    /// Tells the machine what the catalog says.
+    /// Updates the state machine from the catalog.
     fn applied(&self, state: &State) -> Vec<SourceCommand> {
         let view = view(state, &self.record);
         self.tracker.borrow_mut().take_if(|_| view.phase != Some(MovePhase::Copying));
@@ -137,7 +140,7 @@ impl Leaving {
         {
             return Err(error.clone());
         }
-        // The destination would serve them empty.
+        // Missing buckets are an error: the destination would serve them as empty.
         self.storage.guard.borrow().check_present(self.record.buckets)?;
         if !self.is_closed() {
             throttle::await_turn(node, Deadline::after_ms(WAIT_MS / 10))?;
@@ -152,7 +155,7 @@ impl Leaving {
         let (state, is_closed) = (node.state(), self.is_closed());
         let answer = self.copy.borrow_mut().answer(&view(&state, &self.record), pull, reach, is_closed);
         match self.copy.borrow().machine.state() {
-            // The destination may own the buckets any moment: they open when the catalog says so.
+            // The destination may become the owner at any time, so only the catalog may reopen the buckets.
             SourceState::Closed => self.closed_until.set(None),
             SourceState::Active => self.reopen(),
             _ => {}
@@ -165,7 +168,7 @@ impl Leaving {
         Ok(reply)
     }
 
-    /// Whether the buckets are to be closed now, and for how long.
+    /// Returns how long to close the buckets for, if they should be closed now.
     fn close_for_ms(&self) -> Option<u64> {
         let copy = &mut *self.copy.borrow_mut();
         let may_close =
@@ -173,7 +176,7 @@ impl Leaving {
         if may_close { copy.rounds.close_for_ms(copy.machine.backlog()) } else { None }
     }
 
-    /// A bucket is too large for a destination that takes whole ones.
+    /// Reports and caches the error for a bucket that is too large for a destination that accepts only whole buckets.
     fn refuse(&self, error: Error) -> Error {
         let error =
             error.with_hint(format!("run this version of the module on the instances of {} too", self.record.to));
@@ -183,70 +186,70 @@ impl Leaving {
     }
 }
 
-/// The moves out of here, each with the tenure that its machine was made in.
+/// The outgoing moves, each with the tenure in which its state machine was created.
 type Machines = HashMap<MoveId, (Tenure, Rc<Leaving>)>;
 
 thread_local! {
     static LEAVING: RefCell<Machines> = RefCell::default();
-/// Leftovers are deleted one move after the other, beside the next moves.
+/// Leftover rows are deleted for one move at a time, concurrently with later moves.
 static DELETING: Result<Rc<Exclusive>> = Exclusive::new("the leftovers of other moves");
 }
 
-/// This instance is no master any more: what it promised is void.
+/// Drops all outgoing moves: this instance is no longer master, so its promises are void.
 pub fn forget_all() {
     LEAVING.with_borrow_mut(HashMap::clear);
 }
 
-/// The catalog changed: every move out of here has a machine, which is told.
+/// Creates or updates the state machine of every outgoing move after a catalog change.
 pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &ReplicasetName) {
     let Ok(storage) = storage::get() else { return };
     let mut work = Vec::new();
-    LEAVING.with_borrow_mut(|leaving| {
-        leaving.retain(|_, (tenure, _)| tenure == me);
+    LEAVING.with_borrow_mut(|outgoing| {
+        outgoing.retain(|_, (tenure, _)| tenure == me);
         for m in state.placement.moves.values().filter(|m| m.from == *replicaset) {
-            leaving.entry(m.id).or_insert_with(|| {
+            outgoing.entry(m.id).or_insert_with(|| {
                 let (machine, commands) = Source::new(me.clone(), &view(state, m));
                 if machine.writes() {
-                    // This process may have closed them in an earlier tenure.
+                    // This process may have closed the buckets in an earlier tenure.
                     storage.reopen(m.id, m.buckets);
                 }
-                let leaving = Leaving::new(storage, m.clone(), machine);
-                work.push((Rc::clone(&leaving), commands));
-                (me.clone(), leaving)
+                let outgoing = Leaving::new(storage, m.clone(), machine);
+                work.push((Rc::clone(&outgoing), commands));
+                (me.clone(), outgoing)
             });
         }
-        work.extend(leaving.values().map(|(_, one)| (Rc::clone(one), one.applied(state))));
-        leaving.retain(|id, (_, one)| state.placement.moves.contains_key(id) || one.is_behind.get());
+        work.extend(outgoing.values().map(|(_, one)| (Rc::clone(one), one.applied(state))));
+        outgoing.retain(|id, (_, one)| state.placement.moves.contains_key(id) || one.is_behind.get());
     });
     for (one, commands) in work {
         if commands.contains(&SourceCommand::DeleteCopy) {
             let me = me.clone();
             let spawned = fiber::spawn("pico_move_drop", move || delete_copy(node, &one, &me));
             if let Err(error) = spawned {
-                log::warn!("moves: no fiber: {error}");
+                log::warn!("moves: cannot start a fiber: {error}");
             }
         }
     }
 }
 
-/// Deletes the rows when no scan needs them, and tells the catalog.
-fn delete_copy(node: &'static Node, leaving: &Leaving, me: &Tenure) {
-    let record = &leaving.record;
+/// Deletes the moved rows once no scan needs them, and proposes the end of the move.
+fn delete_copy(node: &'static Node, outgoing: &Leaving, me: &Tenure) {
+    let record = &outgoing.record;
     let work = || -> Result<()> {
-        leaving.storage.wait_unread(record.buckets, Deadline::NEVER)?;
+        outgoing.storage.wait_unread(record.buckets, Deadline::NEVER)?;
         failpoint::reach("move.dropping");
         DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me, record.epoch))?;
         failpoint::reach("move.dropped");
         // Nothing is borrowed while the proposal waits.
-        let commands = leaving.copy.borrow().machine.deleted();
+        let commands = outgoing.copy.borrow().machine.deleted();
         if commands.contains(&SourceCommand::ProposeDone) {
             node.propose(Op::MoveDone { id: record.id }, Deadline::after_ms(WAIT_MS))?;
         }
         Ok(())
     };
-    // Another master, or this one after a restart, does it again when it fails.
+    // If this tenure ends first, the next master, or this one after a restart, repeats the work.
     while let Err(error) = work() {
-        log::warn!("move {}: the copy that is left is not deleted yet: {error}", record.id);
+        log::warn!("move {}: the leftover rows are not deleted yet: {error}", record.id);
         if check_tenure(node, me).is_err() || !node.state().placement.moves.contains_key(&record.id) {
             return;
         }
@@ -255,11 +258,11 @@ fn delete_copy(node: &'static Node, leaving: &Leaving, me: &Tenure) {
 }
 
 fn find(id: MoveId) -> Result<Rc<Leaving>> {
-    let found = LEAVING.with_borrow(|leaving| leaving.get(&id).map(|(_, one)| Rc::clone(one)));
+    let found = LEAVING.with_borrow(|outgoing| outgoing.get(&id).map(|(_, one)| Rc::clone(one)));
     found.ok_or_else(|| Error::new(Code::NotReady, format!("move {id} is not known on this instance yet")))
 }
 
-/// Takes `[id, pull]`, and one more element for each step of `Reach`; returns what `Copy::answer` does.
+/// Takes `[id, pull]`, plus one element for each level of `Granularity`; returns the result of `MoveCopy::serve_pull`.
 pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let elements = reader.array_len()?;
@@ -270,20 +273,21 @@ pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
         3 => Reach::Parts,
         _ => Reach::Rows,
     };
-    // The destination may have heard of the move first.
-    let leaving = node.wait_for(Deadline::after_ms(WAIT_MS / 10), "the move", |_| find(id).ok())?;
-    if leaving.is_busy.replace(true) {
+    // The destination may have learned of the move first.
+    let outgoing = node.wait_for(Deadline::after_ms(WAIT_MS / 10), "the move", |_| find(id).ok())?;
+    if outgoing.is_busy.replace(true) {
         return Err(Error::new(Code::NotReady, "another slice of this move is being read"));
     }
-    let answer = leaving.answer(node, &pull, reach);
-    leaving.is_busy.set(false);
-    if leaving.is_behind.take() {
+    let answer = outgoing.answer(node, &pull, reach);
+    outgoing.is_busy.set(false);
+    if outgoing.is_behind.take() {
         super::on_change(node, &node.state());
     }
     call.reply(&answer?)
 }
 
-/// Takes `[id, index]`: returns whether this instance has applied the log so far and serves the buckets no more.
+/// Takes `[id, index]`. Returns whether this instance has applied the Raft log up to `index` and no longer serves the
+/// buckets.
 pub fn serve_release(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
@@ -292,11 +296,11 @@ pub fn serve_release(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     node.raft.wait_applied(finish_index, Deadline::after_ms(WAIT_MS));
     let state = node.state();
     let is_released = match find(id) {
-        Ok(leaving) => {
-            let seen = view(&state, &leaving.record);
-            leaving.copy.try_borrow().is_ok_and(|copy| copy.machine.may_release(&seen, finish_index))
+        Ok(outgoing) => {
+            let seen = view(&state, &outgoing.record);
+            outgoing.copy.try_borrow().is_ok_and(|copy| copy.machine.may_release(&seen, finish_index))
         }
-        // The record is gone, or this master never served the buckets.
+        // The move has ended, or this master never served the buckets.
         Err(_) => state.index >= finish_index,
     };
     let mut reply = Vec::new();

@@ -1,4 +1,4 @@
-//! Going through the rows of some buckets in slices, between which others run; and deleting rows that way.
+//! Reads or deletes the rows of a range of buckets in small slices, so that other fibers can run in between.
 
 use crate::host::{IteratorKind, Space, Transaction, clock, fiber};
 use crate::replication::acks;
@@ -11,18 +11,18 @@ use serde::{Deserialize, Serialize};
 use sharding::BucketRange;
 use std::sync::Arc;
 
-/// What one slice reads, and one transaction writes, at most: about a fifth of a millisecond, on the master and again on
-/// each replica, which users' writes may have to wait behind.
+/// Limits for reading one slice and writing one transaction: about 0.2 ms of work on the master and again on each
+/// replica, which may delay users' writes.
 const READ_ROWS: usize = 1_024;
 pub const WRITE_ROWS: usize = 128;
 pub const SLICE_BYTES: usize = 128 << 10;
 
-/// Deleting rests as long as it has worked, within a bound: a slow network is rest enough.
+/// After each transaction, deletion sleeps for as long as it worked, up to this limit: a slow network is pause enough.
 const DELETE_REST_S_MAX: f64 = 0.002;
 
 pub const ALL_BUCKETS: BucketRange = BucketRange { first: 1, last: BucketId::MAX };
 
-/// The tables whose rows lie in buckets, by their ids.
+/// The sharded tables, sorted by id.
 pub fn sharded_tables() -> Result<Vec<Arc<Layout>>> {
     let mut layouts: Vec<_> = storage::get()?.tables().iter().filter(|layout| layout.is_sharded()).cloned().collect();
     layouts.sort_by_key(|layout| layout.table.id);
@@ -41,7 +41,7 @@ pub fn key_of(layout: &Layout, tuple: &[u8]) -> Result<Vec<u8>> {
     RowWriter::new(layout, 0).key_of_stored(tuple, &mut key).map(|()| key)
 }
 
-/// A place on the way through some buckets of a table.
+/// A resumable cursor over a range of buckets of a table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Sweep {
     pub table: TableId,
@@ -54,9 +54,9 @@ impl Sweep {
         Self { table, buckets, behind: None }
     }
 
-    /// Visits the rows of the next slice; false when it was the last. Does not yield, but for vinyl.
+    /// Visits the rows of the next slice; returns false if it was the last. Yields only for vinyl.
     ///
-    /// Errors: those of `visit`; what Tarantool says.
+    /// Errors: those of `visit`; any Tarantool error.
     pub fn next(&mut self, layout: &Layout, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<bool> {
         let mut tuples = match &self.behind {
             None => Space(self.table).iterate(0, IteratorKind::Ge, &bucket_key(self.buckets.first))?,
@@ -75,22 +75,23 @@ impl Sweep {
         Ok(true)
     }
 
-    /// Deletes some rows of the next slice, which nobody else may write.
-    pub fn delete_next(&mut self, layout: &Layout, goes: impl Fn(&[u8]) -> bool) -> Result<bool> {
+    /// Deletes the matching rows of the next slice. Nothing else may write these rows.
+    pub fn delete_next(&mut self, layout: &Layout, should_delete: impl Fn(&[u8]) -> bool) -> Result<bool> {
         let mut keys = Vec::new();
-        let has_more = self
-            .next(layout, |tuple| if goes(tuple) { key_of(layout, tuple).map(|key| keys.push(key)) } else { Ok(()) })?;
+        let has_more = self.next(layout, |tuple| {
+            if should_delete(tuple) { key_of(layout, tuple).map(|key| keys.push(key)) } else { Ok(()) }
+        })?;
         for keys in keys.chunks(WRITE_ROWS) {
             let began_ns = clock::precise_ns();
             write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
-            // No client waits for this, so it leaves the processors to those that do.
+            // This is background work: leave the CPU to client requests.
             fiber::sleep(((clock::precise_ns() - began_ns) as f64 / 1e9).min(DELETE_REST_S_MAX));
         }
         Ok(has_more)
     }
 }
 
-/// Runs one transaction and waits for the members in sync, so that they never fall behind by more.
+/// Runs one transaction and waits for the members in sync, so that they never lag by more than one.
 pub fn write(statements: impl FnOnce() -> Result<()>) -> Result<()> {
     let transaction = Transaction::begin()?;
     statements()?;
@@ -98,21 +99,21 @@ pub fn write(statements: impl FnOnce() -> Result<()>) -> Result<()> {
     acks::await_in_sync()
 }
 
-/// Deletes rows of these buckets on all members in sync, for as long as `is_wanted` says so.
+/// Deletes the matching rows of these buckets on all members in sync. Stops when `is_wanted` returns an error.
 pub fn delete(
     layouts: &[Arc<Layout>],
     buckets: BucketRange,
-    goes: impl Fn(&Layout, &[u8]) -> bool,
+    should_delete: impl Fn(&Layout, &[u8]) -> bool,
     is_wanted: impl Fn() -> Result<()>,
 ) -> Result<()> {
     for layout in layouts {
         let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, buckets), true);
         while has_more {
             is_wanted()?;
-            has_more = sweep.delete_next(layout, |tuple| goes(layout, tuple))?;
+            has_more = sweep.delete_next(layout, |tuple| should_delete(layout, tuple))?;
             fiber::sleep_zero();
         }
     }
-    // An earlier attempt may have deleted rows here only.
+    // An earlier attempt may have deleted rows on this instance only.
     acks::settle()
 }

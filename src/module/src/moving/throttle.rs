@@ -1,4 +1,4 @@
-//! The settings `balance` and `move_mib_per_s`, as a source of rows keeps them.
+//! Throttles the source of a move or relocation according to the settings `balance` and `move_mib_per_s`.
 
 use crate::host::{Deadline, clock};
 use crate::node::Node;
@@ -7,11 +7,11 @@ use model::{Code, Error, Result};
 use sharding::MovePhase;
 use std::cell::Cell;
 
-/// Sending may catch up on this much time in which it was slower than it may be.
+/// The burst allowance: after sending below the rate limit, a source may make up for this much time.
 const BURST_S: f64 = 0.05;
 
 thread_local! {
-    /// When this instance may go on.
+    /// The time at which this instance may send again.
     static DUE_S: Cell<f64> = const { Cell::new(0.0) };
 }
 
@@ -43,7 +43,7 @@ pub fn await_turn(node: &Node, deadline: Deadline) -> Result<()> {
         let until = match settings.boolean(Setting::Balance) {
             true if left_s <= 0.0 => return Ok(()),
             _ if deadline.has_passed() || crate::host::fiber::is_cancelled() => {
-                return Err(Error::new(Code::NotReady, "moves are held back"));
+                return Err(Error::new(Code::NotReady, "moves are paused or throttled"));
             }
             true => deadline.min(Deadline::after_ms((left_s * 1e3).ceil() as u64)),
             false => deadline,

@@ -1,4 +1,4 @@
-//! What keeps rows from moving, for the log and `picodata.status()`.
+//! Records the errors that block moves and relocations, for the log and `picodata.status()`.
 
 use catalog::{MoveId, State};
 use model::Error;
@@ -15,37 +15,37 @@ thread_local! {
     static TROUBLES: RefCell<BTreeMap<Subject, String>> = RefCell::default();
 }
 
-/// Notes that something does not go on.
+/// Records the error that blocks a move or the relocation, and logs it if it is new.
 pub fn note(subject: Subject, error: &Error) {
     let text = error.to_string();
-    if TROUBLES.with_borrow_mut(|troubles| troubles.insert(subject, text.clone())).as_ref() != Some(&text) {
+    if TROUBLES.with_borrow_mut(|stalls| stalls.insert(subject, text.clone())).as_ref() != Some(&text) {
         match subject {
-            Subject::Move(id) => log::warn!("move {id} does not go on: {text}"),
-            Subject::Relocation => log::warn!("the relocation does not go on: {text}"),
+            Subject::Move(id) => log::warn!("move {id} is stalled: {text}"),
+            Subject::Relocation => log::warn!("the relocation is stalled: {text}"),
         }
     }
 }
 
-/// Notes that it goes on.
+/// Clears the recorded error after progress was made.
 pub fn clear(subject: Subject) {
-    TROUBLES.with_borrow_mut(|troubles| troubles.remove(&subject));
+    TROUBLES.with_borrow_mut(|stalls| stalls.remove(&subject));
 }
 
-/// Forgets what is over.
+/// Drops the errors of moves and relocations that have ended.
 pub fn forget(state: &State) {
-    TROUBLES.with_borrow_mut(|troubles| {
-        troubles.retain(|subject, _| match subject {
+    TROUBLES.with_borrow_mut(|stalls| {
+        stalls.retain(|subject, _| match subject {
             Subject::Move(id) => state.placement.moves.contains_key(id),
             Subject::Relocation => state.placement.relocation.is_some(),
         });
     });
 }
 
-/// What keeps a move from going on, as far as it is known here: the masters of both sides know.
+/// The error that blocks a move. Only the masters of its two sides know it.
 pub fn of(id: MoveId) -> Option<String> {
-    TROUBLES.with_borrow(|troubles| troubles.get(&Subject::Move(id)).cloned())
+    TROUBLES.with_borrow(|stalls| stalls.get(&Subject::Move(id)).cloned())
 }
 
 pub fn any() -> Option<String> {
-    TROUBLES.with_borrow(|troubles| troubles.values().next().cloned())
+    TROUBLES.with_borrow(|stalls| stalls.values().next().cloned())
 }

@@ -1,5 +1,5 @@
-//! The leader's outlook on its way to operators: it surveys the masters, sends all instances a bulletin with its questions,
-//! and answers `picodata.peer.outlook`.
+//! Shows operators the Raft leader's placement plan. The leader collects size reports from the masters, sends a
+//! `PlacementReport` to all instances with its regular polls, and serves `picodata.peer.outlook`.
 
 pub mod plan;
 
@@ -18,22 +18,23 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use wire::message::{decode, encode};
 
-/// Takes an operation or nil; returns the outlook after it, and the bytes a second of the latest moves.
+/// Takes an operation or nil; returns the placement plan after it, and the speed of the latest moves in bytes per
+/// second.
 pub const DOOR: &str = "picodata.peer.outlook";
 
-/// A bulletin is made this often while the catalog changes, and otherwise.
+/// The interval between reports while the catalog is changing, and while it is not.
 const BUSY_S: f64 = 0.1;
 const CALM_S: f64 = 0.5;
-/// One that was heard longer ago is of no use.
+/// A report received longer ago than this is ignored.
 const HEARD_S_MAX: f64 = 2.0;
-/// How long a command waits for `status` to show it.
+/// How long a command waits for its effect to appear in `status`.
 const ECHO_MS: u64 = 500;
 const WORK_MAX: usize = 200;
 const FIBERS_MAX: usize = 64;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Bulletin {
-    /// The catalog version that it is about.
+    /// The catalog version that the report describes.
     version: u64,
     pub work: Vec<Work>,
     /// For each replicaset the bytes of memory that its master uses, and those of its buckets.
@@ -41,35 +42,35 @@ pub struct Bulletin {
 }
 
 thread_local! {
-    /// The latest bulletin as it travels, and when it was made or heard.
+    /// The latest encoded report, and the time when it was created or received.
     static HEARD: RefCell<(Vec<u8>, f64)> = const { RefCell::new((Vec::new(), f64::NEG_INFINITY)) };
     static NEWS: Result<Rc<Event>> = Event::new().map(Rc::new);
     static OFFICE: RefCell<Weak<Office>> = const { RefCell::new(Weak::new()) };
 }
 
-/// What a leader keeps for this.
+/// The Raft leader's state for planning and reporting placement.
 pub struct Office {
     node: &'static Node,
     leader: Rc<RefCell<Leader>>,
     pace: RefCell<Pace>,
-    /// The catalog version and the time of the last bulletin.
+    /// The catalog version and the time of the last report.
     published: RefCell<(u64, f64)>,
 }
 
 impl Office {
     pub fn open(node: &'static Node, leader: Rc<RefCell<Leader>>) -> Rc<Self> {
-        let office = Rc::new(Self { node, leader, pace: RefCell::default(), published: RefCell::default() });
-        OFFICE.set(Rc::downgrade(&office));
-        office
+        let planner = Rc::new(Self { node, leader, pace: RefCell::default(), published: RefCell::default() });
+        OFFICE.set(Rc::downgrade(&planner));
+        planner
     }
 
-    /// Asks all masters at the same time. Returns whether the sizes of all buckets are known.
+    /// Requests size reports from all masters concurrently. Returns whether the sizes of all buckets are known.
     pub fn survey(&self, occasion: Occasion) -> bool {
         let (node, state) = (self.node, self.node.state());
         let ask = |replicaset: &Replicaset| -> Option<Task<_>> {
             let (name, master) = (replicaset.name.clone(), replicaset.master.clone().filter(|_| state.has_tiers())?);
             state.topology.instances.get(&master).filter(|master| master.is_online())?;
-            let known = self.leader.borrow().survey().masters.get(&name).map_or(0, |census| census.revision);
+            let known = self.leader.borrow().survey().masters.get(&name).map_or(0, |sizes| sizes.revision);
             Some(Box::new(move || Some((name, meter::ask(node, &master, known).ok()?))))
         };
         let answers =
@@ -83,7 +84,7 @@ impl Office {
             .all(|(tier, cells)| !cells.known.contains(&None) || state.placement.map(tier).is_none())
     }
 
-    /// Makes a bulletin if one is due.
+    /// Publishes a new report if one is due.
     pub fn publish(&self, view: &View<'_>) {
         let (version, now_s, (last, at_s)) = (view.state.version, clock::now_s(), *self.published.borrow());
         if now_s - at_s < if last == version { CALM_S } else { BUSY_S } {
@@ -95,26 +96,27 @@ impl Office {
         self.pace.borrow_mut().follow(&mut work, (now_s * 1e3) as u64);
         let masters = view.survey.masters.iter();
         let bytes = masters
-            .map(|(name, census)| (name.clone(), (census.used_bytes, bytes.get(name).copied().unwrap_or(0))))
+            .map(|(name, sizes)| (name.clone(), (sizes.used_bytes, bytes.get(name).copied().unwrap_or(0))))
             .collect();
         hear(&encode(&Bulletin { version, work, bytes }).unwrap_or_default());
     }
 }
 
-pub fn hear(bulletin: &[u8]) {
-    HEARD.set((bulletin.to_vec(), clock::now_s()));
+pub fn hear(report: &[u8]) {
+    HEARD.set((report.to_vec(), clock::now_s()));
     NEWS.with(|news| news.iter().for_each(|news| news.notify_all()));
 }
 
 pub fn tell() -> Vec<u8> {
-    HEARD.with_borrow(|(bulletin, _)| bulletin.clone())
+    HEARD.with_borrow(|(report, _)| report.clone())
 }
 
 fn heard() -> Option<Bulletin> {
-    HEARD.with_borrow(|(bulletin, at_s)| decode(bulletin).ok().filter(|_| clock::now_s() - at_s < HEARD_S_MAX))
+    HEARD.with_borrow(|(report, at_s)| decode(report).ok().filter(|_| clock::now_s() - at_s < HEARD_S_MAX))
 }
 
-/// What the leader said last. Its work is never empty while the leader has not seen what this instance has.
+/// Returns the leader's latest report. Its list of work is never empty while the leader has not seen this instance's
+/// catalog changes.
 pub fn bulletin(state: &State) -> Bulletin {
     let topology = &state.topology;
     let instances = topology.instances.values().map(|instance| topology.part_version(instance));
@@ -126,24 +128,23 @@ pub fn bulletin(state: &State) -> Bulletin {
             Bulletin { work: review(false, "the leader is looking at the latest change"), ..heard }
         }
         Some(heard) => heard,
-        None => Bulletin {
-            work: review(true, "waits: no leader has told this instance what is to be done"),
-            ..Bulletin::default()
-        },
+        None => {
+            Bulletin { work: review(true, "waits: this instance has no report from the leader"), ..Bulletin::default() }
+        }
     }
 }
 
-/// Waits a moment for a bulletin about this version of the catalog.
+/// Waits briefly for a report on this catalog version.
 pub fn await_bulletin(version: u64) {
     let is_there = || heard().filter(|heard| heard.version >= version).map(drop);
-    // The change holds whether or not one comes.
+    // The change is committed whether or not a report arrives.
     let _ =
         NEWS.with(Clone::clone).and_then(|news| news.wait_until(Deadline::after_ms(ECHO_MS), "the leader", is_there));
 }
 
-/// Asks the leader for the outlook, as it would be after an operation.
+/// Requests the placement plan from the leader, as it would be after an operation.
 ///
-/// Errors: what the operation would be refused with; `NoLeader`.
+/// Errors: those that the operation would fail with; `NoLeader`.
 pub fn ask(node: &Node, after: Option<&Op>, deadline: Deadline) -> Result<(Outlook, Option<u64>)> {
     node.catch_up(deadline)?;
     let state = node.state();
@@ -155,7 +156,7 @@ fn no_leader() -> Error {
     Error::new(Code::NoLeader, "the cluster has no Raft leader just now")
 }
 
-/// The catalog as it would be. Errors: what the operation is refused with.
+/// Returns the catalog as it would be after an operation. Errors: those of the operation.
 pub fn state_after(state: &State, op: Op) -> Result<State> {
     let mut after = state.clone();
     after.apply(state.index + 1, &Entry::new(op)).into_result().map(|_| after)
@@ -163,11 +164,11 @@ pub fn state_after(state: &State, op: Op) -> Result<State> {
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let [op]: [Option<Op>; 1] = decode(call.args())?;
-    let (node, office) = (node::get()?, OFFICE.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
-    office.survey(Occasion::Question);
+    let (node, planner) = (node::get()?, OFFICE.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
+    planner.survey(Occasion::Question);
     let state = node.state();
     let after = op.map(|op| state_after(&state, op)).transpose()?;
-    let view = office.leader.borrow_mut().look(&state, governor::Raft::default(), clock::since_boot_ns());
+    let view = planner.leader.borrow_mut().look(&state, governor::Raft::default(), clock::since_boot_ns());
     let outlook = Outlook::of(&View { state: after.as_ref().unwrap_or(&state), ..view });
-    call.reply(&encode(&(outlook, office.pace.borrow().bytes_per_s))?)
+    call.reply(&encode(&(outlook, planner.pace.borrow().bytes_per_s))?)
 }

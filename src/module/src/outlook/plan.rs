@@ -1,4 +1,4 @@
-//! What `picodata.plan()` and dry runs answer.
+//! Builds the result of `picodata.plan()` and of dry runs: the expected moves, their size and their duration.
 
 use crate::host::Deadline;
 use crate::host::side_by_side::{self, Task};
@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
 
-/// The speed that is supposed until the leader has seen moves.
+/// The speed assumed until the leader has measured moves.
 const BYTES_PER_S: u64 = 20 << 20;
 const FIBERS_MAX: usize = 64;
 
@@ -20,11 +20,11 @@ pub struct Plan {
     moves: Vec<Shipment>,
     bytes: u64,
     seconds: u64,
-    /// Why there are these moves, or none.
+    /// The reasons for these moves, or for there being none.
     reasons: Vec<String>,
-    /// All of it for people.
+    /// The whole plan as human-readable lines.
     pub lines: Vec<String>,
-    /// Why the rows of those who leave fit nowhere.
+    /// The error if the rows of a draining replicaset fit nowhere.
     #[serde(skip)]
     pub overflow: Option<Error>,
 }
@@ -34,14 +34,14 @@ fn mib(bytes: u64) -> String {
 }
 
 impl Plan {
-    /// The moves that are to come, with those of an operation that is not carried out.
+    /// Returns the expected moves, including those that `op` would cause; `op` is not applied.
     ///
-    /// Errors: what it would be refused with; `NoLeader`; `NotReady` during an upgrade.
+    /// Errors: those that `op` would fail with; `NoLeader`; `NotReady` during an upgrade.
     pub fn after(node: &'static Node, op: Option<&Op>, deadline: Deadline) -> Result<Plan> {
         if !node.state().has_tiers() {
             return Err(Error::new(Code::NotReady, "there are no plans before all instances run this version"));
         }
-        let (mut outlook, measured) = super::ask(node, op, deadline)?;
+        let (mut plan, measured) = super::ask(node, op, deadline)?;
         let state = node.state();
         let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
         let mut warnings = Vec::new();
@@ -49,31 +49,31 @@ impl Plan {
             Some(_) if state.placement.relocation.is_none() => {
                 let shipments = leavers(node, &after, deadline)?;
                 warnings.extend(shortages(&after, &shipments));
-                outlook.moves.extend(shipments);
+                plan.moves.extend(shipments);
             }
-            Some(relocation) => outlook.moves.push(rest_of(node, &after, relocation, &outlook.work, deadline)),
+            Some(relocation) => plan.moves.push(rest_of(node, &after, relocation, &plan.work, deadline)),
             None => {}
         }
-        warnings.extend(outlook.overflow.iter().map(|(name, bytes)| {
+        warnings.extend(plan.overflow.iter().map(|(name, bytes)| {
             format!("warning: {} will stay on {name}: the others have no memory left for moves", mib(*bytes))
         }));
-        let bound = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|bound| *bound > 0);
-        let speed = measured.unwrap_or(BYTES_PER_S).min(bound.unwrap_or(u64::MAX));
-        let bytes: u64 = outlook.moves.iter().map(|shipment| shipment.bytes).sum();
+        let limit = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|limit| *limit > 0);
+        let speed = measured.unwrap_or(BYTES_PER_S).min(limit.unwrap_or(u64::MAX));
+        let bytes: u64 = plan.moves.iter().map(|shipment| shipment.bytes).sum();
         let line = |Shipment { from, to, buckets, bytes }: &Shipment| {
             let buckets = buckets
                 .map_or_else(String::new, |count| format!(" in {count} bucket{}", if count == 1 { "" } else { "s" }));
             format!("{}{buckets} from {from} to {to}", mib(*bytes))
         };
         let seconds = bytes.div_ceil(speed);
-        let total = match outlook.moves.is_empty() {
+        let total = match plan.moves.is_empty() {
             true => "no moves are planned".into(),
             false => format!("{} in all: about {seconds} s at {}/s", mib(bytes), mib(speed)),
         };
-        let work = outlook.work.iter().map(|work| format!("{}: {}", work.name, work.why));
+        let work = plan.work.iter().map(|work| format!("{}: {}", work.name, work.why));
         let reasons: Vec<String> =
-            work.chain(outlook.reasons.into_iter().filter(|_| outlook.moves.is_empty())).chain(warnings).collect();
-        let overflow = outlook
+            work.chain(plan.reasons.into_iter().filter(|_| plan.moves.is_empty())).chain(warnings).collect();
+        let overflow = plan
             .overflow
             .iter()
             .find(|(name, _)| after.topology.is_draining(name) && !state.topology.is_draining(name));
@@ -82,13 +82,13 @@ impl Plan {
                 format!("{} of {name} would fit nowhere: the others have no memory left for moves", mib(*bytes));
             Error::new(Code::LimitExceeded, message).with_hint("add a replicaset first, or expel fewer instances")
         });
-        let lines = outlook.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();
-        Ok(Plan { moves: outlook.moves, bytes, seconds, reasons, lines, overflow })
+        let lines = plan.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();
+        Ok(Plan { moves: plan.moves, bytes, seconds, reasons, lines, overflow })
     }
 }
 
-/// What is left of a relocation under way, which is the first piece of work. Rows are counted only while its sources
-/// have sent nothing to tell by, and answer.
+/// Estimates the remainder of a running relocation, which is the first item of `work`. Rows are counted only while its
+/// sources have reported no progress, and only if they respond.
 fn rest_of(node: &'static Node, state: &State, relocation: &Relocation, work: &[Work], deadline: Deadline) -> Shipment {
     let named = |tiers: &BTreeSet<TierName>| {
         format!("tier {}", tiers.iter().map(TierName::as_str).collect::<Vec<_>>().join(", "))
@@ -100,7 +100,8 @@ fn rest_of(node: &'static Node, state: &State, relocation: &Relocation, work: &[
     Shipment { from: named(&relocation.from), to: named(&relocation.to), buckets: None, bytes }
 }
 
-/// The destinations at which the relocation in this catalog would get stuck. Nothing is said if some rows go to disk.
+/// Returns a warning for each destination that lacks memory for this catalog's relocation. Returns none if some rows go
+/// to vinyl.
 fn shortages(state: &State, shipments: &[Shipment]) -> Vec<String> {
     if state.schema.public_tables().any(|table| table.is_relocating() && table.engine == Engine::Vinyl) {
         return Vec::new();
@@ -116,7 +117,7 @@ fn shortages(state: &State, shipments: &[Shipment]) -> Vec<String> {
     state.topology.replicasets.keys().filter_map(shortage).collect()
 }
 
-/// What the relocation in this catalog would send.
+/// Estimates the bytes that this catalog's relocation would send between each pair of replicasets.
 fn leavers(node: &'static Node, state: &State, deadline: Deadline) -> Result<Vec<Shipment>> {
     let Some(relocation) = &state.placement.relocation else { return Ok(Vec::new()) };
     let tierings: Vec<_> =

@@ -1,7 +1,8 @@
-//! The authorization of a running statement: one version of the schema, and the tables that it may use there.
+//! The authorization of a running statement: one version of the schema, and the tables that the statement may use.
 //!
-//! Rights are checked by the names in a statement before anything runs. Execution then has each table that it scans or
-//! writes checked against the tables that those names resolved to, so a name that the two read differently is refused.
+//! Privileges are checked by the names in a statement before anything runs. During execution, each table that is
+//! scanned or written is checked against the tables that those names resolved to. So a name that the two steps resolve
+//! differently is rejected.
 
 use super::schema::{self, CatalogSchema};
 use crate::access::Asker;
@@ -10,7 +11,7 @@ use model::{Code, Error, Need, Result, Rights, TableId};
 use sql::cluster::NeedsIn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The default is that of `admin` and of the cluster's own statements.
+/// The authorization state of one statement. The default, for `admin` and internal statements, allows everything.
 #[derive(Default)]
 pub struct Admission {
     user: Option<Asker>,
@@ -24,12 +25,12 @@ struct Admitted {
 }
 
 fn current() -> Result<Arc<CatalogSchema>> {
-    schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))
+    schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
 }
 
 /// An administrator has all rights, but a view or a SECURITY DEFINER function still reads with those of its owner.
 ///
-/// Errors: `AccessDenied`. Other faults of the statement are left to its execution.
+/// Errors: `AccessDenied`. Other errors in the statement are left to its execution.
 fn check_owners(needs: NeedsIn<'_>) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
@@ -46,7 +47,7 @@ fn check_owners(needs: NeedsIn<'_>) -> Result<()> {
 }
 
 impl Admission {
-    /// `user` is None for those who may do everything.
+    /// `user` is None for callers that may do everything.
     pub fn of(user: Option<Asker>) -> Self {
         Self { user, admitted: Mutex::default() }
     }
@@ -80,9 +81,9 @@ impl Admission {
         }
     }
 
-    /// Authorizes a statement in the newest schema. The permits of the statement before it end.
+    /// Authorizes a statement in the newest schema, and drops the permits of the previous statement.
     ///
-    /// Errors: those of `needs` and of `Asker::authorize`.
+    /// Errors: those of `needs` and of `Caller::authorize`.
     pub fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
         let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
@@ -101,9 +102,9 @@ impl Admission {
         needs.map_or(Ok(()), |needs| self.admit(&|_| Ok(needs.clone())))
     }
 
-    /// Authorizes more, in the statement's schema.
+    /// Authorizes additional needs in the statement's schema.
     ///
-    /// Errors: those of `Asker::authorize`.
+    /// Errors: those of `Caller::authorize`.
     pub fn extend(&self, needs: &[Need]) -> Result<()> {
         let Some(user) = self.restricted() else { return Ok(()) };
         let permits = user.authorize(&self.schema().state, needs)?;

@@ -1,4 +1,4 @@
-//! The arguments of `picodata.sql`: a text, parameters, and what the call allows its statement.
+//! Parses the arguments of `picodata.sql`: the SQL text, its parameters, and the limits for this call.
 
 use super::schema;
 use catalog::Setting;
@@ -6,7 +6,7 @@ use model::msgpack::Reader;
 use model::{Code, Error, Result};
 use std::time::Duration;
 
-const OPTIONS: &str = "it has: timeout, rows_max, memory_max_mb";
+const OPTIONS: &str = "the options are: timeout, rows_max, memory_max_mb";
 
 pub struct Arguments<'a> {
     pub text: &'a str,
@@ -17,7 +17,7 @@ pub struct Arguments<'a> {
     pub memory_bytes_max: usize,
 }
 
-/// What the options say; None where they say nothing.
+/// The options of a call; None for those that are not given.
 #[derive(Default)]
 struct Options {
     timeout: Option<Duration>,
@@ -28,7 +28,7 @@ struct Options {
 impl<'a> Arguments<'a> {
     /// Errors: `Argument`.
     pub fn read(args: &'a [u8]) -> Result<Self> {
-        let usage = || Error::new(Code::Argument, "picodata.sql takes a text, an array of parameters and options");
+        let usage = || Error::new(Code::Argument, "picodata.sql takes a statement, an array of parameters and options");
         let mut reader = Reader::new(args);
         let count = reader.array_len()?;
         if count == 0 || count > 3 {
@@ -79,7 +79,7 @@ fn number(reader: &mut Reader<'_>, name: &str, unit: &str, max: f64) -> Result<f
     if value > 0.0 && value <= max {
         return Ok(value);
     }
-    Err(Error::new(Code::Argument, format!("{name} is a number of {unit}, more than 0 and up to {max}")))
+    Err(Error::new(Code::Argument, format!("{name} must be a number of {unit}, more than 0 and up to {max}")))
 }
 
 fn array_or_nil<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8]> {
@@ -88,9 +88,9 @@ fn array_or_nil<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8]> {
     }
     match reader.peek()? {
         0x90..=0x9f | 0xdc | 0xdd => reader.raw(),
-        // Lua sends an empty table as a map at times.
+        // Lua sometimes encodes an empty table as a map.
         0x80 => reader.raw().map(|_| &[][..]),
-        _ => Err(Error::new(Code::Argument, "the parameters of picodata.sql are an array")),
+        _ => Err(Error::new(Code::Argument, "the parameters of picodata.sql must be an array")),
     }
 }
 

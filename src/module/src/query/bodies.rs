@@ -1,5 +1,5 @@
-//! The calls of Lua procedures that wait on this instance. One for a worker thread waits on a fiber of its own: its body may
-//! need the fibers that worker threads share.
+//! Limits and runs the calls of Lua procedures on this instance. A call from a worker thread gets its own fiber,
+//! because the procedure may need the fibers that worker threads share.
 
 use crate::bridge::{self, threads};
 use crate::host::fiber::{self, FiberHandle};
@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
-/// Bodies that run or wait on one instance.
+/// Maximum number of Lua procedure calls that run or wait on one instance.
 const BODIES_MAX: usize = 1_000;
 
 static LAST: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     static COUNT: Cell<usize> = const { Cell::new(0) };
-    /// Those that worker threads wait for, by number.
+    /// The calls that worker threads wait for, by number.
     static AWAITED: RefCell<BTreeMap<u64, FiberHandle>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// One of `BODIES_MAX`, until it is dropped.
+/// One of the `CALLS_MAX` slots, held until dropped.
 struct Place;
 
 impl Place {
@@ -42,14 +42,14 @@ impl Drop for Place {
 }
 
 fn start(body: impl FnOnce() + 'static) -> Result<FiberHandle> {
-    let place = Place::take()?;
+    let slot = Place::take()?;
     fiber::spawn("pico_procedure", move || {
-        let _place = place;
+        let _slot = slot;
         body();
     })
 }
 
-/// Runs a body for a worker thread. It is cancelled when nobody awaits it any more.
+/// Runs a procedure for a worker thread. Dropping the future cancels it.
 ///
 /// Errors: the body's; `LimitExceeded`; `NotReady` during shutdown.
 pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
@@ -69,7 +69,7 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
         let handle = start(move || {
             let result = guard::contain(body);
             AWAITED.with_borrow_mut(|awaited| awaited.remove(&number));
-            // Nobody awaits it when this fails.
+            // Sending fails only if the caller no longer waits.
             let _ = answer.send(result);
         })?;
         AWAITED.with_borrow_mut(|awaited| awaited.insert(number, handle));
@@ -78,15 +78,15 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
     .await?;
     let awaits = Awaits(number);
     let result = answered.await.unwrap_or_else(|_| Err(threads::stopped()));
-    // It is over: there is nothing to cancel.
+    // The call has finished, so there is nothing to cancel.
     std::mem::forget(awaits);
     result
 }
 
-/// Runs a body for the running fiber.
+/// Runs a procedure on the current fiber.
 ///
 /// Errors: the body's; `LimitExceeded`.
 pub fn run_here<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
-    let _place = Place::take()?;
+    let _slot = Place::take()?;
     body()
 }

@@ -11,8 +11,8 @@ use model::routine::{PARAMETERS_MAX, RoutineKind};
 use model::{Code, Error, Result};
 use std::time::Duration;
 
-/// `call(table, key, 'read'|'write', name, args[, opts])`. A procedure goes to its rows by itself, so the key does not
-/// matter to it. Only `admin` may call Lua functions.
+/// `call(table, key, 'read'|'write', name, args[, opts])`. A procedure is routed by its own definition, so the key is
+/// ignored for it. Only `admin` may call Lua functions.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     for _ in 0..3 {
@@ -26,7 +26,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let quoted = name.replace('"', "\"\"");
     let params = args.optional()?.unwrap_or(&[0x90]).to_vec();
     let timeout = Duration::from_millis(args.options()?.timeout_ms());
-    let wrong = || Error::new(Code::Argument, "argument 5 of picodata.call, the arguments, is an array");
+    let wrong = || Error::new(Code::Argument, "argument 5 of picodata.call, the arguments, must be an array");
     let count = if params == [0x80] { 0 } else { Reader::new(&params).array_len().map_err(|_| wrong())? };
     if count > PARAMETERS_MAX {
         let message = format!("a procedure takes at most {PARAMETERS_MAX} arguments, {count} are given");

@@ -1,4 +1,4 @@
-//! The cluster around the crate `sql`: its trait `Cluster` over the catalog, the storage, the router and the
+//! Implements the trait `Cluster` of the crate `sql` on top of the catalog, the storage, the router and the
 //! connections.
 
 use super::admission::Admission;
@@ -30,45 +30,45 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The pause before a statement is tried again, at first and at most.
+/// The first and the maximum pause before a statement is retried.
 const PAUSE_FIRST_MS: u64 = 2;
 const PAUSE_MAX_MS: u64 = 200;
-/// How long the second half of a row's move may take, whatever the statement's time is.
+/// The timeout for the remaining writes of a row that changes its bucket, whatever the statement's deadline.
 const MOVE_MS: u64 = 10_000;
 const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
-/// What an SQL statement reaches the cluster through, for one statement or fragment on worker threads.
+/// The interface to the cluster for one SQL statement or fragment that runs on worker threads.
 #[derive(Default)]
 pub struct ModuleCluster {
     /// The user who sent the statement, and what it is authorized for.
     admission: Admission,
-    /// Whom the audit names.
+    /// The client to name in audit events.
     client: Option<Client>,
     has_read: HasRead,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
-    /// The fragment of another instance's query that this is for.
+    /// The key of the fragment, when running part of another instance's query.
     fragment: Option<QueryKey>,
     once: Option<Once>,
-    /// Whether the statement has taken numbers of a sequence, or random ones.
+    /// Whether the statement has used sequence values or random numbers.
     has_drawn: AtomicBool,
 }
 
-/// What keeps a statement of a migration from taking effect twice.
+/// Prevents a statement of a migration from taking effect twice.
 #[derive(Clone)]
 pub struct Once {
-    /// For its entries of the log.
+    /// The guard for its Raft entries.
     pub guard: Guard,
-    /// For its rows in buckets.
+    /// The receipt stored in each bucket that it changes.
     pub receipt: i64,
 }
 
-/// Whether rows were read on this instance that could be lost yet, so that an answer has to wait.
+/// Whether the statement read local rows that may not be replicated yet, so that its response must wait.
 #[derive(Clone, Default)]
 pub struct HasRead(Arc<AtomicBool>);
 
 impl HasRead {
-    /// Waits until nothing that was read can be lost. On a fiber of the tx thread.
+    /// Waits until the rows that were read are replicated. Must run on a fiber of the tx thread.
     ///
     /// Errors: `Timeout`.
     pub fn settle(&self) -> Result<()> {
@@ -77,8 +77,8 @@ impl HasRead {
 }
 
 impl ModuleCluster {
-    pub fn for_asker(asker: Option<Asker>) -> Self {
-        Self { admission: Admission::of(asker), client: audit::client(), caller: context::caller(), ..Self::default() }
+    pub fn for_asker(user: Option<Asker>) -> Self {
+        Self { admission: Admission::of(user), client: audit::client(), caller: context::caller(), ..Self::default() }
     }
 
     pub fn for_fragment(key: QueryKey) -> Self {
@@ -89,14 +89,14 @@ impl ModuleCluster {
         Self { once, ..Self::default() }
     }
 
-    /// Runs what proposes a change for the statement, on the tx thread.
+    /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
         bridge::on_tx_fiber(move || audit::for_client(client, || propose::guarded(guard, change))).await
     }
 
     fn role(&self) -> RoleId {
-        self.admission.user().map_or(ADMIN, |asker| asker.identity.role)
+        self.admission.user().map_or(ADMIN, |user| user.identity.role)
     }
 
     pub fn has_read(&self) -> HasRead {
@@ -115,7 +115,7 @@ impl Cluster for ModuleCluster {
     }
 
     fn user(&self) -> String {
-        self.admission.user().map_or_else(|| "admin".into(), |asker| asker.name.clone())
+        self.admission.user().map_or_else(|| "admin".into(), |user| user.name.clone())
     }
 
     fn is_admin(&self) -> bool {
@@ -234,7 +234,7 @@ impl Cluster for ModuleCluster {
     async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()> {
         self.admission.check(table.id, Rights::UPDATE)?;
         if self.once.is_some() {
-            let error = Error::new(Code::Unsupported, "a migration can not change sharding keys");
+            let error = Error::new(Code::Unsupported, "a migration cannot change sharding keys");
             return Err(error.with_hint("insert the rows into a new table"));
         }
         let table = Arc::clone(table);
@@ -245,11 +245,11 @@ impl Cluster for ModuleCluster {
                 writes += 1;
                 // The definition may have changed since the row was read.
                 let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
-                // Across a conversion only the third write goes on, which takes the new row back.
+                // After a column conversion only the third write may proceed: it removes the new row again.
                 let present = present.filter(|present| writes == 3 || present.check_request(table.version).is_ok());
                 let written =
                     router::get()?.write_changes(present.as_deref().unwrap_or(&table), vec![change], deadline);
-                // What was begun is finished.
+                // Once begun, the move must be completed, even past the statement's deadline.
                 deadline = Deadline::after_ms(MOVE_MS);
                 written
             })
@@ -278,7 +278,7 @@ impl Cluster for ModuleCluster {
         let by = self.role();
         let change = move || schema_change::change(change, by, Deadline::at(deadline));
         self.propose(change).await?;
-        // The statement may go on, with what it has made.
+        // The rest of the statement may use the objects that it has just created.
         self.admission.renew()
     }
 
@@ -311,18 +311,19 @@ impl Cluster for ModuleCluster {
     }
 }
 
-/// A write gives up a moment before its statement does, so that the error says what it has waited for.
+/// Returns a deadline slightly before the statement's, so that a write's error says what it was waiting for.
 fn shortly_before(deadline: Instant) -> Deadline {
     let margin = (deadline.saturating_duration_since(Instant::now()) / 10).min(Duration::from_millis(100));
     Deadline::at(deadline - margin)
 }
 
-/// Errors: `Unsupported` for rows that would get other keys, in buckets without a receipt, if a migration ran again.
+/// Errors: `Unsupported` if a repeated migration would generate different keys for these rows, in buckets without a
+/// receipt.
 fn check_repeatable(table: &Table, changes: &[RowChange]) -> Result<()> {
     let model::Distribution::Sharded { key, .. } = &table.distribution else { return Ok(()) };
     let inserts = changes.iter().any(|change| !matches!(change, RowChange::Update { .. } | RowChange::Delete { .. }));
     if inserts && key.iter().any(|at| table.columns[*at].generated.is_some()) {
-        let message = format!("a migration can not generate the sharding keys of table \"{}\"", table.name);
+        let message = format!("a migration cannot generate the sharding keys of table \"{}\"", table.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("give the keys, or run the statement by itself"));
     }
     Ok(())

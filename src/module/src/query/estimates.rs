@@ -1,8 +1,9 @@
-//! About how many rows each table has in the whole cluster, by which the engine orders joins.
+//! Estimates the number of rows of each table in the whole cluster; DataFusion orders joins by these estimates.
 //!
-//! An instance with buckets of a tier counts the rows that it has itself: its share of the buckets says how many there
-//! are elsewhere. One without asks a master that has some, when a statement is about to be planned and the last answer
-//! is old. Only the first statement waits for that, and not for long: it can be planned without.
+//! An instance that has buckets of a tier counts its own rows and extrapolates from its share of the buckets. An
+//! instance without any requests the counts from a master that has some, before planning a statement, if its cached
+//! counts are stale. Only the first statement waits for the response, and only briefly: planning works without
+//! estimates.
 
 use super::{fragments, schema};
 use crate::host::{Call, Deadline, clock, fiber};
@@ -18,23 +19,23 @@ use std::time::Duration;
 
 pub const DOOR: &str = "picodata.peer.row_counts";
 
-/// The age at which an answer is old.
+/// The age at which cached counts are stale.
 const AGE_MAX_S: f64 = 5.0;
-/// How long the first statement waits, and the others' answers may take.
+/// The timeout of the first request, which a statement waits for, and of later background requests.
 const FIRST_TIMEOUT_MS: u64 = 200;
 const TIMEOUT_MS: u64 = 2_000;
 
 type Counts = HashMap<TableId, u64>;
 
-/// What another instance said, and how the last question went.
+/// The counts received from another instance, and the state of the last request.
 #[derive(Default)]
 struct Told {
     counts: Counts,
-    /// When the instance was asked, and at which version of the tables.
+    /// The time of the last request, and the schema version at that time.
     asked_s: f64,
     version: u64,
     is_asking: bool,
-    /// Questions in a row that were not answered.
+    /// The number of consecutive failed requests.
     failures: usize,
 }
 
@@ -51,8 +52,8 @@ pub fn refresh(deadline: Deadline) -> Result<()> {
     let (mut counts, elsewhere) = counts_here(state)?;
     for tier in elsewhere {
         ask_in_time(state, &tier, deadline);
-        TOLD.with_borrow(|told| {
-            let of_tier = told.get(&tier).into_iter().flat_map(|told| &told.counts);
+        TOLD.with_borrow(|cached| {
+            let of_tier = cached.get(&tier).into_iter().flat_map(|cached| &cached.counts);
             counts.extend(of_tier.map(|(table, rows)| (*table, *rows)));
         });
     }
@@ -60,7 +61,7 @@ pub fn refresh(deadline: Deadline) -> Result<()> {
     Ok(())
 }
 
-/// The estimates that can be made of the rows here, and the tiers of the other tables.
+/// Returns the estimates that follow from the local rows, and the tiers in which this instance has no bucket.
 fn counts_here(state: &State) -> Result<(Counts, Vec<TierName>)> {
     let storage = storage::get()?;
     let me = node::get()?.me.name.clone();
@@ -90,25 +91,25 @@ fn counts_here(state: &State) -> Result<(Counts, Vec<TierName>)> {
     Ok((counts, elsewhere.map(|(tier, _)| tier).collect()))
 }
 
-/// Asks when there is no answer yet, and waits for it; when it is old, and does not wait.
+/// Requests a tier's counts if they are missing or stale. Waits only for the first request.
 fn ask_in_time(state: &State, tier: &TierName, deadline: Deadline) {
     let now_s = clock::now_s();
     let version = state.schema.version;
-    let due = TOLD.with_borrow_mut(|told| {
-        let is_first = !told.contains_key(tier);
-        let told = told.entry(tier.clone()).or_default();
-        let is_known = told.version == version && now_s - told.asked_s < AGE_MAX_S;
-        if told.is_asking || (is_known && !is_first) {
+    let due = TOLD.with_borrow_mut(|cached| {
+        let is_first = !cached.contains_key(tier);
+        let cached = cached.entry(tier.clone()).or_default();
+        let is_known = cached.version == version && now_s - cached.asked_s < AGE_MAX_S;
+        if cached.is_asking || (is_known && !is_first) {
             return None;
         }
-        (told.asked_s, told.version, told.is_asking) = (now_s, version, true);
-        Some((is_first, told.failures))
+        (cached.asked_s, cached.version, cached.is_asking) = (now_s, version, true);
+        Some((is_first, cached.failures))
     });
     let Some((is_first, failures)) = due else { return };
     let tier = tier.clone();
     let Some(owner) = owner_of_most(state, &tier, failures) else { return note(&tier, None) };
     if is_first {
-        // The statement needs its time for itself.
+        // Leave most of the time to the statement itself.
         let share = Deadline::after(Duration::from_secs_f64(deadline.left_s().max(0.0) / 4.0));
         ask(&owner, &tier, Deadline::after_ms(FIRST_TIMEOUT_MS).min(share));
     } else {
@@ -119,7 +120,8 @@ fn ask_in_time(state: &State, tier: &TierName, deadline: Deadline) {
     }
 }
 
-/// The replicaset with most buckets of a tier, whose estimates are the best; after failures another one.
+/// Returns the replicaset with the most buckets of a tier, whose estimates are the best; after each failure, the next
+/// one.
 fn owner_of_most(state: &State, tier: &TierName, failures: usize) -> Option<ReplicasetName> {
     let map = state.placement.map(tier)?;
     let names: BTreeSet<&ReplicasetName> = map.ranges().iter().map(|range| &range.replicaset).collect();
@@ -128,30 +130,29 @@ fn owner_of_most(state: &State, tier: &TierName, failures: usize) -> Option<Repl
     owners.get(failures % owners.len().max(1)).map(|owner| (*owner).clone())
 }
 
-/// Asks a master, and notes what it says. One that does not answer is no reason to fail: the statement is planned
-/// without.
+/// Requests counts from a master and caches them. A failure is only logged: the statement is planned without them.
 fn ask(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) {
     match counts_at(owner, tier, deadline) {
         Ok(counts) => note(tier, Some(counts)),
         Err(error) => {
-            let is_news = TOLD.with_borrow(|told| told.get(tier).is_none_or(|told| told.failures == 0));
-            if is_news {
-                log::info!("the sizes of the tables of tier \"{tier}\" are not heard of: {error}");
+            let is_first_failure =
+                TOLD.with_borrow(|cached| cached.get(tier).is_none_or(|cached| cached.failures == 0));
+            if is_first_failure {
+                log::info!("cannot get the table sizes of tier \"{tier}\": {error}");
             }
             note(tier, None);
         }
     }
 }
 
-/// Notes the end of a question. What was known stays when there is no answer, or one of a master that has no bucket any
-/// more.
+/// Records the result of a request. The old counts are kept if it failed, or if the master no longer has any bucket.
 fn note(tier: &TierName, answer: Option<Counts>) {
-    TOLD.with_borrow_mut(|told| {
-        let told = told.entry(tier.clone()).or_default();
-        told.is_asking = false;
+    TOLD.with_borrow_mut(|cached| {
+        let cached = cached.entry(tier.clone()).or_default();
+        cached.is_asking = false;
         match answer {
-            Some(counts) if !counts.is_empty() => (told.counts, told.failures) = (counts, 0),
-            _ => told.failures += 1,
+            Some(counts) if !counts.is_empty() => (cached.counts, cached.failures) = (counts, 0),
+            _ => cached.failures += 1,
         }
     });
 }
@@ -167,7 +168,7 @@ fn counts_at(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) -> Res
     for _ in 0..reader.array_len()? {
         reader.array_len()?;
         let (table, rows) = (reader.uint()?, reader.uint()?);
-        // No table has the number of a later version's.
+        // Skip ids from a later version that do not fit: no table here has them.
         counts.extend(TableId::try_from(table).map(|table| (table, rows)));
     }
     Ok(counts)

@@ -1,5 +1,6 @@
-//! IPROTO's own request for SQL: the `execute` of connectors. Tarantool 2.11 and later let it be answered by others
-//! (`answer_sql` in `host/setup.lua`); its body comes in, and the body of the answer goes out.
+//! Handles IPROTO's native SQL request, the `execute` of connectors. Tarantool 2.11 and later allow overriding its
+//! handler (`answer_sql` in `host/setup.lua`). This module translates the request and response bodies to and from
+//! `picodata.sql`.
 
 use crate::host::door;
 use crate::host::lua::{answer_bytes, bytes_arg};
@@ -33,7 +34,7 @@ pub unsafe extern "C-unwind" fn execute(l: *mut lua_State) -> c_int {
     }
 }
 
-/// The same request as the arguments of `picodata.sql`.
+/// Converts the request body to the arguments of `picodata.sql`.
 ///
 /// Errors: `Argument` for a prepared statement.
 fn arguments(body: &[u8]) -> Result<Vec<u8>> {
@@ -48,7 +49,7 @@ fn arguments(body: &[u8]) -> Result<Vec<u8>> {
     }
     let text = text.ok_or_else(|| {
         Error::new(Code::Argument, "execute takes the text of a statement, not the number of a prepared one")
-            .with_hint("texts that were run before are not compiled again")
+            .with_hint("send the SQL text: compiled statements are cached")
     })?;
     let mut args = Vec::with_capacity(text.len() + params.len() + 1);
     write_array_len(&mut args, 2);
@@ -57,8 +58,8 @@ fn arguments(body: &[u8]) -> Result<Vec<u8>> {
     Ok(args)
 }
 
-/// `{metadata, rows}` or `{row_count}` as IPROTO has them. It has no place for other fields, such as warnings or the results
-/// of a transaction's statements: the statement has succeeded, so they are left out.
+/// Converts `{metadata, rows}` or `{row_count}` to an IPROTO body. Other fields, such as warnings or the results of a
+/// transaction's statements, have no IPROTO key and are omitted: the statement has succeeded.
 fn reply(answer: &[u8]) -> Result<Vec<u8>> {
     let fields = model::options::entries(answer)?;
     let field = |wanted: &str| fields.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
@@ -70,7 +71,7 @@ fn reply(answer: &[u8]) -> Result<Vec<u8>> {
         write_uint(&mut out, DATA);
         out.extend_from_slice(rows);
     } else {
-        let count = field("row_count").ok_or_else(|| Error::internal("an answer has neither rows nor a count"))?;
+        let count = field("row_count").ok_or_else(|| Error::internal("a result has neither rows nor a count"))?;
         write_map_len(&mut out, 1);
         write_uint(&mut out, SQL_INFO);
         write_map_len(&mut out, 1);
@@ -99,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_answers_are_translated() {
+    fn execute_requests_and_results_are_translated_to_and_from_iproto() {
         let body = [&[0x82, 0x40, 0xa1][..], b"x", &[0x41, 0x91, 7]].concat();
         assert_eq!(arguments(&body).unwrap(), [0x92, 0xa1, b'x', 0x91, 7]);
         assert_eq!(arguments(&[0x81, 0x43, 1]).unwrap_err().code, Code::Argument);

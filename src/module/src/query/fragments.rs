@@ -1,7 +1,7 @@
-//! Fragments between instances: a router sends the bytes of a plan to a replicaset's master and pulls the frames of the
-//! answer, as many a call as fit.
+//! Runs query fragments on other instances: a router sends an encoded plan to a replicaset's master, and pulls the
+//! result frames, as many per call as fit.
 //!
-//! A storage keeps a running fragment until it is read to its end, cancelled, or past its deadline.
+//! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline.
 
 use super::cluster::{HasRead, ModuleCluster};
 use super::{Sql, moments, schema};
@@ -25,16 +25,16 @@ pub const DOOR: &str = "picodata.peer.fragment";
 pub const NEXT_DOOR: &str = "picodata.peer.fragment_next";
 pub const CANCEL_DOOR: &str = "picodata.peer.fragment_cancel";
 
-/// The size from which on an answer takes no further frames.
+/// The size at which a response takes no more frames.
 const ANSWER_BYTES: usize = 1 << 20;
 const _: () = assert!(ANSWER_BYTES + FRAME_BYTES_MAX < wire::FRAME_BYTES_MAX - (64 << 10));
-/// How long a storage may take to hear that a fragment is not wanted any more.
+/// The timeout for telling a storage to cancel a fragment.
 const CANCEL_TIMEOUT_MS: u64 = 1_000;
 
-/// Names a fragment at the storages: the instance that asked, and a number that it gives once.
+/// Identifies a fragment: the name of the calling instance, and a number that is unique there.
 type Key = QueryKey;
 
-/// A fragment that is not read to its end yet.
+/// A fragment that has not been fully read.
 struct Fragment {
     state: State,
     /// The task that ends the fragment at its deadline.
@@ -44,9 +44,9 @@ struct Fragment {
 }
 
 enum State {
-    /// A worker thread collects an answer.
+    /// A worker thread is collecting a response.
     Working(AbortHandle),
-    /// The rest waits to be asked for.
+    /// The remaining frames wait for the next request.
     Waiting(Box<dyn Frames>),
 }
 
@@ -66,7 +66,7 @@ fn fragments<T>(f: impl FnOnce(&mut HashMap<Key, Fragment>) -> T) -> T {
     f(FRAGMENTS.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default())
 }
 
-/// How many fragments of other instances' queries are not over here.
+/// The number of fragments that this instance is running for other instances.
 pub fn count() -> usize {
     fragments(|fragments| fragments.len())
 }
@@ -76,14 +76,14 @@ pub fn keys() -> Vec<QueryKey> {
     fragments(|fragments| fragments.keys().cloned().collect())
 }
 
-/// Whether the fragment was neither read to its end nor cancelled, and its time is not over.
+/// Whether the fragment is still running: not fully read, cancelled or timed out.
 pub fn is_known(key: &Key) -> bool {
     fragments(|fragments| fragments.contains_key(key))
 }
 
 /// Ends a fragment in whatever state it is.
 fn end(key: &Key) {
-    // Dropped after the lock is given back: its scans have things to do.
+    // Dropped after the lock is released, because closing its scans does further work.
     drop(fragments(|fragments| fragments.remove(key)));
 }
 
@@ -93,13 +93,13 @@ pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> 
     let address = bridge::on_tx(move || master_of(&to)).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
     let key = Key { router, number: moments::next_query() };
-    // From here on, a router that loses interest tells the storage, also while it works on the first answer.
+    // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);
     write_array_len(&mut args, 4);
     write_key(&mut args, &frames.key);
     write_bin(&mut args, &request);
-    // Tarantool's own clock is not for worker threads.
+    // Tarantool's clock must not be used on worker threads.
     write_double(&mut args, deadline.saturating_duration_since(Instant::now()).as_secs_f64());
     frames.ask(DOOR, args).await?;
     Ok(Box::new(frames))
@@ -137,17 +137,17 @@ struct RemoteFrames {
     address: Recipient,
     deadline: Instant,
     key: Key,
-    /// Whether the storage keeps nothing of the fragment any more.
+    /// Whether the storage has finished the fragment and dropped its state.
     is_over: bool,
     ready: VecDeque<Vec<u8>>,
 }
 
 impl RemoteFrames {
-    /// Asks for an answer and takes its frames. After an error the storage is told to end the fragment.
-    async fn ask(&mut self, door: &'static str, args: Vec<u8>) -> Result<()> {
+    /// Makes one call and queues the returned frames. After an error, dropping `self` cancels the fragment.
+    async fn ask(&mut self, endpoint: &'static str, args: Vec<u8>) -> Result<()> {
         let (address, deadline) = (self.address.clone(), self.deadline);
         let answer = bridge::on_tx_fiber(move || {
-            let answer = node::get()?.call(&address, door, &args, Deadline::at(deadline));
+            let answer = node::get()?.call(&address, endpoint, &args, Deadline::at(deadline));
             answer.map_err(|error| not_answered(&address, error))
         })
         .await?;
@@ -161,8 +161,7 @@ impl RemoteFrames {
     }
 }
 
-/// The router that asked is ready: a storage that is not, because it has just come up, is one that can not be reached
-/// yet.
+/// Converts a storage's `NotReady` to `Unreachable`: the router itself is ready, and the storage has only just started.
 fn not_answered(address: &Recipient, error: CallError) -> Error {
     let error = error.for_read();
     match error.code {
@@ -190,7 +189,7 @@ impl Drop for RemoteFrames {
         inbox::post(move || {
             let cancel = move || {
                 let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
-                // A storage that does not hear it ends the fragment at its deadline.
+                // If the call is lost, the storage ends the fragment at its deadline.
                 let _ = node::get().map(|node| node.call(&address, CANCEL_DOOR, &args, deadline));
             };
             let _ = fiber::spawn("pico_cancel", cancel);
@@ -235,7 +234,7 @@ pub fn serve_next(call: &mut Call<'_>) -> Result<()> {
         let fragment = fragments.get_mut(&key)?;
         match std::mem::replace(&mut fragment.state, State::Working(abort)) {
             State::Waiting(frames) => Some((frames, fragment.has_read.clone())),
-            // Asked for twice: what works goes on, and its answer is the other call's.
+            // A duplicate request: the work continues, and the first call gets its response.
             working => {
                 fragment.state = working;
                 None
@@ -244,7 +243,7 @@ pub fn serve_next(call: &mut Call<'_>) -> Result<()> {
     });
     let (frames, has_read) = frames.ok_or_else(|| {
         Error::new(Code::Cancelled, "the fragment is not running any more")
-            .with_hint("its time was over, or the storage restarted")
+            .with_hint("it timed out, or the storage restarted")
     })?;
     answer(call, key, registration, has_read, async move { Ok(frames) })
 }
@@ -261,7 +260,7 @@ fn argument(call: &Call<'_>) -> Result<Key> {
     read_key(&mut reader)
 }
 
-/// Collects an answer of the fragment on a worker thread and gives it; what is left waits under the key.
+/// Collects the fragment's next frames on a worker thread and sends them. Remaining frames are kept under the key.
 fn answer(
     call: &mut Call<'_>,
     key: Key,
@@ -272,7 +271,7 @@ fn answer(
     let under = key.clone();
     let work = Abortable::new(async move { collect(frames.await?, &under).await }, registration);
     let done = bridge::run(Deadline::NEVER, async move {
-        let cancelled = |_| Err(Error::new(Code::Cancelled, "the fragment was cancelled, or its time was over"));
+        let cancelled = |_| Err(Error::new(Code::Cancelled, "the fragment was cancelled, or timed out"));
         work.await.unwrap_or_else(cancelled)
     });
     if done.as_ref().map_or(true, |(_, is_over)| *is_over) {
@@ -283,7 +282,7 @@ fn answer(
     call.reply(&answer)
 }
 
-/// Reads frames until they fill an answer, or all are read, which is the second part of what comes out.
+/// Reads frames until they fill a response or run out. Returns the response, and whether all frames were read.
 async fn collect(mut frames: Box<dyn Frames>, key: &Key) -> Result<(Vec<u8>, bool)> {
     let (mut batch, mut bytes, mut is_over) = (Vec::new(), 0, false);
     while bytes < ANSWER_BYTES {
@@ -304,7 +303,7 @@ async fn collect(mut frames: Box<dyn Frames>, key: &Key) -> Result<(Vec<u8>, boo
     write_array_len(&mut answer, batch.len());
     batch.iter().for_each(|frame| write_bin(&mut answer, frame));
     if !is_over {
-        // Its entry is gone when it was cancelled meanwhile.
+        // The entry is missing if the fragment was cancelled meanwhile.
         fragments(|fragments| {
             if let Some(fragment) = fragments.get_mut(key) {
                 fragment.state = State::Waiting(frames);

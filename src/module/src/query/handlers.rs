@@ -40,7 +40,7 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
     if plan.bind(arguments.params, &writer, &mut bound)? == Outcome::Engine {
         return Err(not_by_key().with_hint("pass values of the columns' own types"));
     }
-    // One operation, so that a statement of several rows fails as a whole.
+    // Send one operation, so that a statement on several rows fails as a whole.
     let mut operation = Vec::new();
     crud::wire::write_transaction_head(&mut operation, bound.len());
     for at in 0..bound.len() {
@@ -54,7 +54,7 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Neither plans nor scripts write global tables.
+/// Runs an operation in the task's transaction. No write check is needed: plans and scripts never write global tables.
 fn step(layout: &Layout, operation: &[u8]) -> Result<Vec<u8>> {
     atomic::check(&layout.table, Rights::NONE)?;
     atomic::step(&layout.table, operation).unwrap_or_else(|| Err(Error::internal("no transaction is running")))
@@ -69,7 +69,7 @@ impl Site for TaskSite {
     }
 }
 
-/// The call of a procedure, with all that has to be waited for.
+/// A prepared procedure call: everything that may yield has already been done.
 pub enum ProcedureCall {
     Script(Arc<Procedure>, Given),
     Lua { routine: Arc<Routine>, args: Vec<u8>, role: RoleId },
@@ -80,7 +80,8 @@ impl ProcedureCall {
     ///
     /// Errors: those of CALL; `Unsupported` for a procedure that is not one transaction.
     pub fn prepare(name: &str, args: &[u8], by: RoleId) -> Result<Self> {
-        let schema = schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))?;
+        let schema = schema::current()
+            .ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))?;
         let state = Arc::clone(&schema.state);
         let routine = state.schema.routine(name)?.arc();
         let values = items(args)?.into_iter().map(|value| Reader::new(value).value()).collect::<Result<_>>()?;
@@ -95,7 +96,7 @@ impl ProcedureCall {
         let script = procedure.script.as_ref().ok_or_else(|| {
             Error::new(
                 Code::Unsupported,
-                format!("procedure \"{name}\" is not one transaction, so it handles no tasks"),
+                format!("procedure \"{name}\" is not one transaction, so it cannot handle tasks"),
             )
             .with_hint("use only statements by primary key in it, or call it from the `compute` of a role")
         })?;
@@ -109,7 +110,7 @@ impl ProcedureCall {
         Ok(Self::Script(procedure, Given { arguments, user, now_us: clock::wall_us(), uuids, numbers }))
     }
 
-    /// Returns what CALL would.
+    /// Runs the procedure and returns the same result as CALL.
     pub fn run(&self) -> Result<Vec<u8>, Raised> {
         let mut out = Vec::new();
         match self {

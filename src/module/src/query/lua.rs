@@ -1,4 +1,4 @@
-//! Procedures in Lua: `picodata.peer.lua`, and the way to where ON TABLE says.
+//! Calls Lua procedures: routes each call to the master chosen by its ON TABLE clause, and serves `picodata.peer.lua`.
 
 use super::scripts::{at_definitions, routine_of};
 use super::{bodies, schema};
@@ -13,11 +13,12 @@ use model::{BucketId, Code, Error, Need, Result, Rights, RoleId, TableId, Target
 
 pub const DOOR: &str = "picodata.peer.lua";
 
-/// Runs a procedure that was judged by these definitions, with the rights of a role.
+/// Runs a procedure with the privileges of a role. `definitions` is the schema version in which the call was
+/// authorized.
 ///
-/// Errors: those of its body; `SchemaChanged` when there are other definitions by now.
-pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    let place = place(routine, given)?;
+/// Errors: those of its body; `SchemaChanged` when the schema version has changed.
+pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let place = place(routine, values)?;
     let mut args = Vec::with_capacity(128);
     msgpack::write_array_len(&mut args, 7);
     msgpack::write_uint(&mut args, definitions);
@@ -27,8 +28,8 @@ pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, d
         Some((_, bucket)) => msgpack::write_uint(&mut args, bucket.into()),
         None => msgpack::write_nil(&mut args),
     }
-    msgpack::write_array_len(&mut args, given.len());
-    given.iter().for_each(|value| value.write_shown(&mut args));
+    msgpack::write_array_len(&mut args, values.len());
+    values.iter().for_each(|value| value.write_shown(&mut args));
     msgpack::write_uint(&mut args, (deadline.left_s() * 1e3) as u64);
     match audit::client() {
         Some(client) => msgpack::write_bin(&mut args, client.as_bytes()),
@@ -47,8 +48,8 @@ pub fn run(routine: &Routine, definitions: u64, given: &[Value], role: RoleId, d
     })
 }
 
-/// Calls a procedure in Lua without the threads that statements take; None when the name is of something else, or when
-/// definitions have changed meanwhile.
+/// Calls a Lua procedure without using worker threads. Returns None when the name is not a Lua procedure, or when the
+/// schema has changed meanwhile.
 ///
 /// Errors: `AccessDenied`; as `run`.
 pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<u8>>> {
@@ -57,13 +58,13 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let Some(routine) = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua) else {
         return Ok(None);
     };
-    let asker = access::asker()?;
-    if let Some(asker) = &asker {
-        asker.judge(state, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])?;
+    let caller = access::asker()?;
+    if let Some(caller) = &caller {
+        caller.judge(state, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])?;
     }
     let role = match routine.as_owner {
         true => state.access.role(state.owner_of_routine(name))?.id,
-        false => asker.map_or(ADMIN, |asker| asker.identity.role),
+        false => caller.map_or(ADMIN, |caller| caller.identity.role),
     };
     let mut reader = Reader::new(params);
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
@@ -80,21 +81,21 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
 
 /// The bucket of the key that ON TABLE names.
 ///
-/// Errors: `SchemaChanged` when the table is not what it was; those of values that are no key.
-fn place(routine: &Routine, given: &[Value]) -> Result<Option<(TableId, BucketId)>> {
+/// Errors: `SchemaChanged` when the table has changed; errors for values that are not a valid key.
+fn place(routine: &Routine, values: &[Value]) -> Result<Option<(TableId, BucketId)>> {
     let Some(place) = &routine.place else { return Ok(None) };
     let snapshot = router::get()?.snapshot();
     let route = snapshot.table(&place.table)?;
     let table = &route.layout.table;
     let key = table.sharding_key().filter(|key| key.len() == place.parameters.len()).ok_or_else(|| {
         let message =
-            format!("table \"{}\" has another sharding key than procedure \"{}\" names", table.name, routine.name);
+            format!("table \"{}\" has a different sharding key than procedure \"{}\" names", table.name, routine.name);
         Error::new(Code::InvalidStatement, message).with_hint("CREATE OR REPLACE the procedure")
     })?;
     let mut stored = Vec::with_capacity(key.len());
     for (name, column) in place.parameters.iter().zip(key) {
         let at = routine.parameters.iter().position(|parameter| parameter.name == *name);
-        let value = at.and_then(|at| given.get(at)).cloned().unwrap_or(Value::Null);
+        let value = at.and_then(|at| values.get(at)).cloned().unwrap_or(Value::Null);
         let mut bytes = Vec::new();
         value.coerce(table.columns[*column].ty)?.write_stored(&mut bytes);
         stored.push(bytes);
@@ -115,7 +116,7 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let has_client = reader.array_len()? > 6;
     let schema = at_definitions(reader.uint()?)?;
     let routine = routine_of(&schema, reader.str()?)?;
-    let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role's number is too large"))?;
+    let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role id is out of range"))?;
     let bucket = if reader.take_nil() { None } else { BucketId::try_from(reader.uint()?).ok() };
     let arguments = reader.raw()?;
     // Older builds send no timeout.

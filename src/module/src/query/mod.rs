@@ -1,7 +1,7 @@
-//! `picodata.sql` and what other instances ask for it.
+//! Runs SQL statements: `picodata.sql` and the RPCs that other instances use for it.
 //!
-//! A statement that touches a key or a few is compiled once and runs on the fiber it came in (`point`). Everything else
-//! crosses to the worker threads, which reach the cluster through `cluster`, `scans` and `fragments`.
+//! A statement on one or a few keys is compiled once and runs on the fiber that received it (`point`). Every other
+//! statement runs on worker threads, which access the cluster through `cluster`, `scans` and `fragments`.
 
 mod admission;
 mod arguments;
@@ -46,13 +46,13 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, PoisonError};
 
-/// Statements whose compiled form is kept on the tx thread, and the bytes of their texts.
+/// Limits of the statement cache on the tx thread: the number of statements, and the total size of their SQL text.
 const STATEMENTS_MAX: usize = 4_096;
 const STATEMENT_BYTES_MAX: usize = 8 << 20;
 /// Memory of all queries of this instance together.
 const POOL_BYTES: usize = 2 << 30;
 
-/// What worker threads run statements with. One an instance.
+/// The query engine and executor that worker threads use. There is one per instance.
 pub struct Sql {
     pub engine: Arc<Engine>,
     pub executor: Executor,
@@ -70,7 +70,7 @@ impl Sql {
             let bounds = Arc::new(QueryBounds::new(0, 0, 0));
             take_over_limits(&bounds, &node.state());
             let queries = EngineQueries { engine: Arc::clone(&engine), bounds: Arc::clone(&bounds) };
-            // The settings bound results; what the executor would bound them to is above all settings.
+            // The settings limit the size of results, so the executor's own limit is disabled.
             let limits = Limits { result_rows_max: usize::MAX, ..Limits::default() };
             let executor = Executor::new(Arc::new(queries), limits);
             Sql { engine, executor, bounds }
@@ -79,12 +79,12 @@ impl Sql {
 }
 
 thread_local! {
-    /// Statements, by text and version of the tables: how to run one here, or None when it is the engine's.
+    /// Point plans by SQL text and schema version; None for a statement that needs DataFusion.
     static STATEMENTS: RefCell<StatementCache<Option<PointPlan>>> =
         RefCell::new(StatementCache::new(STATEMENTS_MAX, STATEMENT_BYTES_MAX));
 }
 
-/// The catalog changed. Called on the tx thread.
+/// Publishes the new schema and limits after a catalog change. Called on the tx thread.
 pub fn on_change(node: &Node, state: &Arc<State>) {
     schema::publish(state, &node.me.name);
     if let Some(sql) = SQL.get() {
@@ -116,13 +116,13 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&out)
 }
 
-/// Runs a statement of the cluster's own; `args` are those of `picodata.sql`.
+/// Runs an internal statement; `args` are those of `picodata.sql`.
 pub fn run_own(args: &[u8], once: Option<Once>) -> Result<Vec<u8>> {
     let arguments = Arguments::read(args)?;
     run_on_threads(Sql::get()?, &arguments, ModuleCluster::for_cluster(once), Deadline::after(arguments.timeout))
 }
 
-/// Runs the statement here if it is one on a key or a few; false when it is not.
+/// Runs the statement on this fiber if it is a point statement; returns false if it is not.
 fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline, out: &mut Vec<u8>) -> Result<bool> {
     let snapshot = router::get()?.snapshot();
     let Some(statement) = point_plan(arguments.text, snapshot.schema_version) else { return Ok(false) };
@@ -130,7 +130,7 @@ fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline, out: &mut Vec<u8>
         Some(plan) => {
             access::check(&plan.layout.table, point::rights(plan))?;
             match point::execute(plan, &snapshot, arguments.params, deadline, out) {
-                // Nothing was done, and the engine compiles it anew.
+                // Nothing was executed, so the worker threads can compile it again.
                 Err(error) if error.code == Code::SchemaChanged => Ok(false),
                 result => result,
             }
@@ -139,7 +139,8 @@ fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline, out: &mut Vec<u8>
     }
 }
 
-/// The compiled form of a text; None when it is too nested to be looked at on this stack.
+/// Returns the cached or newly compiled point plan of a statement; None when it is too deeply nested to parse on this
+/// stack.
 fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
     if let Some(known) = STATEMENTS.with_borrow_mut(|statements| statements.get(text, version).cloned()) {
         return Some(known);
@@ -148,7 +149,7 @@ fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
         return None;
     }
     let schema = schema::current().filter(|schema| schema.state.schema.version == version)?;
-    // What is wrong with the text is said by the worker thread.
+    // Syntax errors are reported by the worker thread.
     let plan = parse(text).ok().and_then(|parsed| sql::front::point::recognise(&parsed, &*schema));
     let plan = Arc::new(plan);
     if secrets::has_secret(text) {
@@ -169,11 +170,11 @@ fn run_on_threads(
         [] => Vec::new(),
         bytes => match Reader::new(bytes).value()? {
             Value::Array(values) => values,
-            _ => return Err(Error::new(Code::Argument, "the parameters of picodata.sql are an array")),
+            _ => return Err(Error::new(Code::Argument, "the parameters of picodata.sql must be an array")),
         },
     };
     let (text, params): (Arc<str>, Arc<[Value]>) = (arguments.text.into(), params.into());
-    let within = Within {
+    let context = Within {
         deadline: deadline.instant(),
         rows_max: arguments.rows_max,
         memory_bytes_max: arguments.memory_bytes_max,
@@ -181,12 +182,12 @@ fn run_on_threads(
         obstacle: Arc::default(),
         stop: Stop::default(),
     };
-    let stop = within.stop.clone();
-    let (began_writing, obstacle) = (Arc::clone(&within.began_writing), Arc::clone(&within.obstacle));
+    let stop = context.stop.clone();
+    let (began_writing, obstacle) = (Arc::clone(&context.began_writing), Arc::clone(&context.obstacle));
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
-    let (_running, work) = Running::of(arguments.text, within.deadline, stop, async move {
-        let answer = sql.executor.execute(&cluster, &text, &params, &within).await?;
+    let (_running, work) = Running::of(arguments.text, context.deadline, stop, async move {
+        let answer = sql.executor.execute(&cluster, &text, &params, &context).await?;
         let mut out = Vec::new();
         answer.write(&mut out);
         Ok(out)

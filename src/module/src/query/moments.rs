@@ -1,5 +1,5 @@
-//! The snapshots (`Moment`) of queries that have several parts here: kept by the query's key until its router says that
-//! it is over, or its time is.
+//! Shares one read view among all fragments of a query that run on this instance. It is kept under the query's key
+//! until the router reports the end of the query, or the query's deadline passes.
 
 use super::scans;
 use crate::host::{Call, Deadline, fiber, inbox};
@@ -15,14 +15,14 @@ use tokio::task::AbortHandle;
 
 pub const END_DOOR: &str = "picodata.peer.moment_end";
 
-/// How long a storage may take to hear that a query is over.
+/// The timeout for telling a storage that a query has ended.
 const END_TIMEOUT_MS: u64 = 1_000;
 
 static SHARED: Mutex<Option<HashMap<QueryKey, Kept>>> = Mutex::new(None);
 static LAST_MOMENT: AtomicU64 = AtomicU64::new(0);
 static LAST_QUERY: AtomicU64 = AtomicU64::new(0);
 
-/// A snapshot that waits for further parts of its query, and what ends it at the query's deadline.
+/// A read view kept for further fragments of its query, and the task that ends it at the query's deadline.
 struct Kept {
     moment: Arc<Moment>,
     expiry: AbortHandle,
@@ -32,12 +32,12 @@ fn shared<T>(f: impl FnOnce(&mut HashMap<QueryKey, Kept>) -> T) -> T {
     f(SHARED.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default())
 }
 
-/// How many snapshots of queries with several parts are kept here.
+/// The number of shared read views on this instance.
 pub fn count() -> usize {
-    shared(|moments| moments.len())
+    shared(|views| views.len())
 }
 
-/// A number for a query that no earlier incarnation of this instance has given.
+/// Returns a query number that no earlier incarnation of this instance has used.
 pub fn next_query() -> u64 {
     if LAST_QUERY.load(Ordering::Relaxed) == 0 {
         let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -48,10 +48,10 @@ pub fn next_query() -> u64 {
     LAST_QUERY.fetch_add(1, Ordering::Relaxed)
 }
 
-/// A new snapshot, or the one that the query has here already. Called on a worker thread.
+/// Returns the query's existing read view on this instance, or a new one. Called on a worker thread.
 ///
-/// A router cancels the parts of a query before it says that the query is over. So a snapshot for a part that
-/// `is_wanted` no more may begin after that message, and is not kept: nothing would end it.
+/// A router cancels the fragments of a query before it reports the end of the query. A cancelled fragment (`is_wanted`
+/// is false) may get here after that report. Its read view is not kept, because nothing would end it.
 pub fn begin(
     tables: Vec<TableId>,
     scans: usize,
@@ -63,13 +63,13 @@ pub fn begin(
         Arc::new(Moment::new(number, tables, scans, scans::end_moment))
     };
     let Some((key, deadline)) = query else { return fresh(scans) };
-    shared(|moments| {
-        if let Some(kept) = moments.get(&key) {
+    shared(|views| {
+        if let Some(kept) = views.get(&key) {
             return Arc::clone(&kept.moment);
         }
-        // How many parts are still to come is not known.
+        // The number of further scans is unknown.
         let moment = fresh(usize::MAX);
-        // Asked with the snapshots locked: a call that ends them comes before this or after it.
+        // Checked under the lock, so that a concurrent `end` runs entirely before or after this.
         if !is_wanted() {
             return moment;
         }
@@ -78,18 +78,18 @@ pub fn begin(
             tokio::time::sleep_until(deadline.into()).await;
             end(&ending);
         });
-        moments.insert(key, Kept { moment: Arc::clone(&moment), expiry: expiry.abort_handle() });
+        views.insert(key, Kept { moment: Arc::clone(&moment), expiry: expiry.abort_handle() });
         moment
     })
 }
 
 fn end(key: &QueryKey) {
-    if let Some(kept) = shared(|moments| moments.remove(key)) {
+    if let Some(kept) = shared(|views| views.remove(key)) {
         kept.expiry.abort();
     }
 }
 
-/// Ends the snapshots of a query that is over, here and at the masters of these replicasets.
+/// Ends the read views of a finished query, on this instance and on the masters of these replicasets.
 pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
     end(key);
     if replicasets.is_empty() {
@@ -100,15 +100,15 @@ pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
     write_str(&mut args, key.router.as_str());
     write_uint(&mut args, key.number);
     inbox::post(move || {
-        let tell = move || {
+        let notify = move || {
             let Ok(node) = node::get() else { return };
             for replicaset in replicasets {
-                // A storage that does not hear it ends the snapshot at the query's deadline.
+                // If the call is lost, the storage ends the read view at the query's deadline.
                 let _ = super::fragments::master_of(&replicaset)
                     .map(|address| node.call(&address, END_DOOR, &args, Deadline::after_ms(END_TIMEOUT_MS)));
             }
         };
-        let _ = fiber::spawn("pico_moment_end", tell);
+        let _ = fiber::spawn("pico_moment_end", notify);
     });
 }
 

@@ -1,4 +1,4 @@
-//! Statements about tiers and rules, carried out.
+//! Executes SQL statements on tiers and placement rules.
 
 use crate::host::Deadline;
 use crate::node::{self, Node};
@@ -9,12 +9,12 @@ use catalog::{Op, State};
 use model::{Code, Error, PlacementChange, Result, RoleId};
 use sql::front::statement::PlacementStatement;
 
-/// The statement says itself that its rows are still moving, this long before its time is over.
+/// The statement stops waiting this long before its deadline, so that its own error can say that rows are still moving.
 const MARGIN_MS: u64 = 100;
 
-/// Returns the warnings, behind the plan for a dry run.
+/// Applies the change and returns its warnings. A dry run returns the plan, followed by the warnings.
 ///
-/// Errors: what the catalog refuses; `Cancelled`; `Unknown` when the rows have not moved by the deadline.
+/// Errors: those of the catalog; `Cancelled`; `Unknown` when the rows have not moved by the deadline.
 pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) -> Result<Vec<String>> {
     let (node, change) = (node::get()?, &statement.change);
     let op = Op::ChangePlacement { change: change.clone(), by };
@@ -30,7 +30,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
         return Ok(Plan::after(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());
     }
     if after.placement.relocation.is_some() {
-        // Tasks that come meanwhile have to move too.
+        // Tasks submitted during the relocation must move too.
         router::get()?.make_task_table(deadline)?;
     }
     let version = node.propose(op, deadline)?.version;
@@ -71,7 +71,7 @@ fn await_end(node: &Node, change: &PlacementChange, version: u64, deadline: Dead
         }
     };
     node.wait_for(deadline, "the rows", |state| is_over(state).then_some(())).map_err(|_| {
-        Error::new(Code::Unknown, format!("{change} is agreed on, and goes on after the statement's time"))
+        Error::new(Code::Unknown, format!("{change} is committed, and continues after the statement's timeout"))
             .with_hint("follow it with `picodata status`")
     })?;
     match node.state().placement.cancelled.contains(&version) {

@@ -1,5 +1,5 @@
-//! Statements on a key or a few, on the fiber that received them: bound to their parameters, sent like crud's
-//! operations.
+//! Runs point statements, which touch one or a few keys, on the fiber that received them: binds their parameters and
+//! sends them as crud operations.
 
 use crate::host::Deadline;
 use crate::router::execute::Request;
@@ -15,11 +15,11 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 thread_local! {
-    /// Buffers of executions that are over.
+    /// A pool of buffers from finished executions.
     static SPARE: RefCell<Vec<Buffers>> = RefCell::default();
 }
 
-/// Executions whose buffers are kept.
+/// Maximum size of the pool.
 const SPARE_MAX: usize = 256;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub fn rights(plan: &PointPlan) -> Rights {
     }
 }
 
-/// Carries the plan out and writes the answer to `out`; false when the parameters make it a statement for the engine.
+/// Executes the plan and writes the result to `out`. Returns false when these parameters require DataFusion.
 ///
 /// Errors: as crud's functions.
 pub fn execute(
@@ -76,10 +76,10 @@ fn run(
             select_many(plan, route, deadline, &buffers.bound, out)
         }
         Action::Select(_) => select(plan, route, deadline, buffers, out).map(|()| true),
-        // What a batch of several rows skipped, its answer does not count.
+        // The response to a multi-row batch does not count the skipped rows.
         Action::Insert { verb: Verb::InsertOrSkip, .. } if route.tier.is_some() && buffers.bound.len() > 1 => Ok(false),
         Action::Insert { verb, .. } => insert(*verb, route, deadline, buffers, out).map(|()| true),
-        // Each key is a transaction of its own: several are the engine's, which groups them.
+        // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.
         Action::Update { .. } | Action::Delete { .. } if route.tier.is_some() && buffers.bound.len() == 1 => {
             change(plan, route, deadline, buffers, out).map(|()| true)
         }
@@ -118,8 +118,8 @@ fn select(
     Ok(())
 }
 
-/// Reads several keys of a sharded table from one snapshot of each replicaset. False leaves the statement to the engine,
-/// which has snapshots of vinyl, and waits for buckets that move and for masters that change.
+/// Reads several keys of a sharded table, in one transaction per replicaset. Returns false to leave the statement to
+/// DataFusion, which has read views for vinyl, and waits for moving buckets and changes of master.
 fn select_many(
     plan: &PointPlan,
     route: &TableRoute,
@@ -174,7 +174,7 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
     Ok(())
 }
 
-/// Rows of several buckets: all or none on each replicaset.
+/// Inserts rows of several buckets, all or none on each replicaset.
 fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &BoundPlan) -> Result<u64> {
     let mut rows = Rows::new(&route.layout, verb, Mode::Atomic);
     rows.places.reserve(bound.len());
@@ -195,7 +195,7 @@ fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &Bound
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
         owner(at).into_iter().for_each(|replicaset| report.done(replicaset, 1));
     }
-    // Rows that fell with another one say less than that one.
+    // Report the rows that caused the failure, not those rolled back with them.
     let is_cause = |failure: &&RowFailure| failure.error.code != Code::Cancelled;
     let mut named = HashSet::new();
     for failure in failures.iter().filter(is_cause) {
@@ -223,7 +223,7 @@ fn change(
     Ok(())
 }
 
-/// The number in an answer.
+/// Reads the row count from a response.
 fn count(answer: Option<&[u8]>) -> Result<u64> {
     Reader::new(answer.unwrap_or(&[0])).uint()
 }

@@ -1,4 +1,4 @@
-//! The rows of `_pico_query`: what `picodata.queries` lists.
+//! Builds the rows of `_pico_query`, which has the same content as `picodata.queries`.
 
 use super::running;
 use model::{Error, Result, RoleId, Value};
@@ -10,19 +10,19 @@ struct Listed {
     id: String,
     instance: String,
     session: i64,
-    /// Older builds do not tell.
+    /// Not sent by older builds.
     user: Option<String>,
     text: String,
     seconds: f64,
     seconds_left: f64,
 }
 
-/// The statements of one user, or of all, on the instances that answer. On a fiber of the tx thread.
-pub fn rows(of: Option<RoleId>) -> Result<Vec<Vec<Value>>> {
+/// Lists the statements of one user, or of all, on the instances that respond. Must run on a fiber of the tx thread.
+pub fn rows(user_filter: Option<RoleId>) -> Result<Vec<Vec<Value>>> {
     let mut rows = Vec::new();
-    for answer in running::ask_all(of)?.into_iter().filter_map(|(_, answer)| answer.ok()) {
-        let (listed, _): (Vec<Listed>, IgnoredAny) =
-            rmp_serde::from_slice(&answer).map_err(|error| Error::internal(format!("a list of queries: {error}")))?;
+    for answer in running::ask_all(user_filter)?.into_iter().filter_map(|(_, answer)| answer.ok()) {
+        let (listed, _): (Vec<Listed>, IgnoredAny) = rmp_serde::from_slice(&answer)
+            .map_err(|error| Error::internal(format!("cannot decode a list of queries: {error}")))?;
         rows.extend(listed.into_iter().map(|query| {
             vec![
                 Value::Text(query.id),

@@ -1,8 +1,7 @@
-//! The statements that this instance's worker threads carry out: what `picodata.queries` lists and `picodata.cancel`
-//! ends.
+//! The registry of statements that run on this instance's worker threads, for `picodata.queries` and `picodata.cancel`.
 //!
-//! A statement is named by its instance and a number, as `i1-17`. Statements on keys are not among them: they are over
-//! in less time than it takes to name them.
+//! A statement's id is its instance and a number, such as `i1-17`. Point statements are not registered: that would take
+//! longer than running them.
 
 use super::{Sql, fragments, moments, scans};
 use crate::access;
@@ -28,10 +27,10 @@ pub const CANCEL_DOOR: &str = "picodata.peer.query_cancel";
 
 /// How much of a statement's text is shown.
 const SHOWN_CHARS_MAX: usize = 1_000;
-/// How long another instance may take to say what it runs.
+/// The timeout for another instance's list of statements.
 const LIST_TIMEOUT_MS: u64 = 1_000;
 const CANCEL_TIMEOUT_MS: u64 = 5_000;
-/// Instances that are asked at the same time.
+/// Maximum number of instances queried concurrently.
 const FIBERS_MAX: usize = 16;
 
 static RUNNING: Mutex<BTreeMap<u64, Entry>> = Mutex::new(BTreeMap::new());
@@ -40,25 +39,25 @@ static LAST: AtomicU64 = AtomicU64::new(0);
 struct Entry {
     text: String,
     session: u64,
-    /// The number of the user who sent it.
+    /// The id of the user who sent it.
     user: u32,
     began: Instant,
     deadline: Instant,
     abort: AbortHandle,
-    /// Ends a step that goes on for long.
+    /// Interrupts a long-running step.
     stop: Stop,
 }
 
 fn running() -> MutexGuard<'static, BTreeMap<u64, Entry>> {
-    // Entries are put in and taken out whole.
+    // A poisoned lock is harmless: entries are inserted and removed whole.
     RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A statement that can be cancelled, until this is dropped.
+/// Keeps a statement registered until dropped.
 pub struct Running(u64);
 
 impl Running {
-    /// Lets `work` be listed, and ended by `picodata.cancel`. On the tx thread.
+    /// Registers `work`, so that it is listed and can be cancelled. Called on the tx thread.
     pub fn of<T, F: Future<Output = Result<T>>>(
         text: &str,
         deadline: Instant,
@@ -93,15 +92,15 @@ impl Drop for Running {
     }
 }
 
-/// What is said of a statement that was not waited for to its end: once it has begun to write, it is not known how far
-/// it came.
+/// Converts a timeout or cancellation to `Unknown` if the statement had begun to write, because its progress is
+/// unknown.
 pub fn outcome_of_unfinished(error: Error, began_writing: &AtomicBool) -> Error {
     let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled) || error == threads::stopped();
     if !is_about_waiting || !began_writing.load(Ordering::Relaxed) {
         return error;
     }
     Error::new(Code::Unknown, format!("{}, but it had begun to write", error.message))
-        .with_hint("read what became of it before trying again")
+        .with_hint("check whether its changes were applied before trying again")
 }
 
 fn id(node: &Node, number: u64) -> String {
@@ -113,8 +112,8 @@ fn id(node: &Node, number: u64) -> String {
 /// `{name=, fragments=, scans=, moments=, memory_bytes=, columnar_bytes=}` for each instance. One that does not answer
 /// has a name and an `error`.
 pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
-    let of = if access::is_monitor()? { None } else { Some(session::user()) };
-    let answers = ask_all(of)?;
+    let user_filter = if access::is_monitor()? { None } else { Some(session::user()) };
+    let answers = ask_all(user_filter)?;
     let (mut queries, mut count) = (Vec::new(), 0);
     let mut instances = Vec::new();
     for (name, answer) in &answers {
@@ -147,8 +146,8 @@ pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
 
 type Answer = (String, Result<Vec<u8>>);
 
-/// Asks all instances for the statements of one user, or of all.
-pub(super) fn ask_all(of: Option<u32>) -> Result<Vec<Answer>> {
+/// Requests the statements of one user, or of all, from all online instances.
+pub(super) fn ask_all(user_filter: Option<u32>) -> Result<Vec<Answer>> {
     let node = node::get()?;
     let state = node.state();
     let mut tasks: Vec<Task<Answer>> = Vec::new();
@@ -156,15 +155,15 @@ pub(super) fn ask_all(of: Option<u32>) -> Result<Vec<Answer>> {
     for instance in online {
         let name = instance.name.as_str().to_owned();
         if instance.name == node.me.name {
-            tasks.push(Box::new(move || (name, list(node, of))));
+            tasks.push(Box::new(move || (name, list(node, user_filter))));
             continue;
         }
         let recipient = Recipient::from(instance);
         tasks.push(Box::new(move || {
             let deadline = Deadline::after_ms(LIST_TIMEOUT_MS);
             let mut args = Vec::with_capacity(8);
-            write_array_len(&mut args, usize::from(of.is_some()));
-            of.iter().for_each(|user| write_uint(&mut args, (*user).into()));
+            write_array_len(&mut args, usize::from(user_filter.is_some()));
+            user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
             let answer = node.call(&recipient, LIST_DOOR, &args, deadline).map_err(CallError::for_read);
             (name, answer)
         }));
@@ -172,7 +171,7 @@ pub(super) fn ask_all(of: Option<u32>) -> Result<Vec<Answer>> {
     side_by_side::run("pico_queries", FIBERS_MAX, tasks)
 }
 
-/// Appends the queries of an instance's answer, and gives their number and what it says of itself.
+/// Appends the queries in an instance's response to `queries`. Returns their number and the instance's statistics.
 fn split<'a>(answer: &'a [u8], queries: &mut Vec<u8>) -> Result<(usize, &'a [u8])> {
     let mut reader = Reader::new(answer);
     reader.array_len()?;
@@ -186,18 +185,18 @@ fn split<'a>(answer: &'a [u8], queries: &mut Vec<u8>) -> Result<(usize, &'a [u8]
 /// `picodata.peer.queries([user])`: `[[query, ...], instance]`, of this instance.
 pub fn serve_peer_list(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
-    let of = if reader.array_len()? > 0 { u32::try_from(reader.uint()?).ok() } else { None };
-    let answer = list(node::get()?, of)?;
+    let user_filter = if reader.array_len()? > 0 { u32::try_from(reader.uint()?).ok() } else { None };
+    let answer = list(node::get()?, user_filter)?;
     call.reply(&answer)
 }
 
-fn list(node: &Node, of: Option<u32>) -> Result<Vec<u8>> {
+fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
     let name = node.me.name.as_str();
     let mut out = Vec::new();
     write_array_len(&mut out, 2);
     {
         let running = running();
-        let shown = || running.iter().filter(|(_, entry)| of.is_none_or(|user| entry.user == user));
+        let shown = || running.iter().filter(|(_, entry)| user_filter.is_none_or(|user| entry.user == user));
         write_array_len(&mut out, shown().count());
         for (number, entry) in shown() {
             write_map_len(&mut out, 7);
@@ -208,7 +207,7 @@ fn list(node: &Node, of: Option<u32>) -> Result<Vec<u8>> {
             write_str(&mut out, "session");
             write_uint(&mut out, entry.session);
             write_str(&mut out, "user");
-            // Users that were made by hand act as `admin`.
+            // Users created outside picodata act as `admin`.
             write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
             write_str(&mut out, &sql::front::secrets::shown(&entry.text));
@@ -240,15 +239,15 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy();
     let (instance, number) = named(&bytes)?;
     let node = node::get()?;
-    let of = if access::is_operator()? { None } else { Some(session::user()) };
+    let user_filter = if access::is_operator()? { None } else { Some(session::user()) };
     let was_running = if instance == node.me.name.as_str() {
-        cancel(number, of)
+        cancel(number, user_filter)
     } else {
         let recipient = Recipient::from(node.state().topology.instance(&instance.into())?);
         let mut args = Vec::new();
-        write_array_len(&mut args, 1 + usize::from(of.is_some()));
+        write_array_len(&mut args, 1 + usize::from(user_filter.is_some()));
         write_uint(&mut args, number);
-        of.iter().for_each(|user| write_uint(&mut args, (*user).into()));
+        user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
         let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
         let answer = node.call(&recipient, CANCEL_DOOR, &args, deadline).map_err(CallError::for_read)?;
         Reader::new(&answer).bool()?
@@ -256,11 +255,11 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
     reply(call, was_running)
 }
 
-/// The instance and the number in an id.
+/// Parses a query id into its instance and number.
 fn named(args: &[u8]) -> Result<(&str, u64)> {
     let usage = || {
         Error::new(Code::Argument, "picodata.cancel takes the id of a query, such as \"i1-17\"")
-            .with_hint("picodata.queries() lists what runs, with its ids")
+            .with_hint("picodata.queries() lists the running queries with their ids")
     };
     let mut reader = Reader::new(args);
     if reader.array_len()? != 1 {
@@ -275,15 +274,15 @@ pub fn serve_peer_cancel(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
     let number = reader.uint()?;
-    let of = if count > 1 { u32::try_from(reader.uint()?).ok() } else { None };
-    let was_running = cancel(number, of);
+    let user_filter = if count > 1 { u32::try_from(reader.uint()?).ok() } else { None };
+    let was_running = cancel(number, user_filter);
     reply(call, was_running)
 }
 
-/// Ends a statement, of this user if one is given.
-fn cancel(number: u64, of: Option<u32>) -> bool {
+/// Cancels a statement; if a user is given, only one of that user.
+fn cancel(number: u64, user_filter: Option<u32>) -> bool {
     let running = running();
-    let Some(entry) = running.get(&number).filter(|entry| of.is_none_or(|user| entry.user == user)) else {
+    let Some(entry) = running.get(&number).filter(|entry| user_filter.is_none_or(|user| entry.user == user)) else {
         return false;
     };
     entry.stop.set();

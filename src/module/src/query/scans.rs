@@ -1,7 +1,8 @@
-//! Scans of this instance's storage for worker threads: the cursors stay on the tx thread, a worker holds their number.
+//! Lets worker threads scan this instance's storage. Cursors stay on the tx thread, and a worker holds only their
+//! numbers.
 //!
-//! The first slice is read as the scan is opened. If that is all, and no other scan shares its snapshot, changes of
-//! rows do not matter; otherwise the snapshot is told of them from then on.
+//! The first slice is read when the scan is opened. If it has all the rows and no other scan shares the read view,
+//! later changes do not matter. Otherwise the read view is registered to track them.
 
 use crate::bridge;
 use crate::host::inbox;
@@ -22,15 +23,15 @@ thread_local! {
 }
 
 /// Opens a scan. Called on a worker thread.
-pub async fn open(request: ScanRequest, moment: Arc<cluster::Moment>) -> Result<Box<dyn Scan>> {
+pub async fn open(request: ScanRequest, view: Arc<cluster::Moment>) -> Result<Box<dyn Scan>> {
     let yields = request.table.engine == Engine::Vinyl;
-    let of = Arc::clone(&moment);
+    let of = Arc::clone(&view);
     let (first, kept) = match yields {
         // Reading may wait for the disk, and rows change meanwhile.
         true => bridge::on_tx(move || open_watched(&request, &of).map(|kept| (None, Some(kept)))).await?,
         false => bridge::on_tx(move || open_and_read(&request, &of)).await?,
     };
-    Ok(Box::new(OpenScan { kept, first, yields, _moment: moment }))
+    Ok(Box::new(OpenScan { kept, first, yields, _moment: view }))
 }
 
 /// How many scans are open here.
@@ -38,8 +39,8 @@ pub fn count() -> usize {
     CURSORS.with_borrow(HashMap::len)
 }
 
-/// The number of a cursor. Dropping it closes the cursor, on whatever thread that is: the worker that asked for a scan
-/// may have lost interest while it was opened, and then nothing else knows of it.
+/// The number of an open cursor. Dropping it on any thread closes the cursor: the worker may have been cancelled while
+/// the scan was opened, and then nothing else knows of the cursor.
 struct Kept(u64);
 
 impl Drop for Kept {
@@ -56,35 +57,35 @@ fn keep(cursor: ScanCursor) -> Kept {
     Kept(number)
 }
 
-/// The query's snapshot, which is told of changes from now on at the latest.
-fn watch(moment: &cluster::Moment) -> Result<Rc<RefCell<Moment>>> {
-    if let Some(watched) = moments::watched(moment.number) {
+/// Returns the query's read view, creating and registering it if necessary.
+fn watch(view: &cluster::Moment) -> Result<Rc<RefCell<Moment>>> {
+    if let Some(watched) = moments::watched(view.number) {
         return Ok(watched);
     }
     let fresh = moments::fresh();
-    moments::watch(storage::get()?, moment.number, &fresh, &moment.tables)?;
+    moments::watch(storage::get()?, view.number, &fresh, &view.tables)?;
     Ok(fresh)
 }
 
-fn open_watched(request: &ScanRequest, moment: &cluster::Moment) -> Result<Kept> {
-    let watched = watch(moment)?;
+fn open_watched(request: &ScanRequest, view: &cluster::Moment) -> Result<Kept> {
+    let watched = watch(view)?;
     storage::get()?.open_scan(request, watched).map(keep)
 }
 
-/// Opens a scan of a table that does not yield, and reads its first slice. The number is None when that was all.
-fn open_and_read(request: &ScanRequest, moment: &cluster::Moment) -> Result<(Option<TupleBatch>, Option<Kept>)> {
+/// Opens a scan of a table that does not yield, and reads its first slice. The cursor is None if that was all rows.
+fn open_and_read(request: &ScanRequest, view: &cluster::Moment) -> Result<(Option<TupleBatch>, Option<Kept>)> {
     let storage = storage::get()?;
-    let known = moments::watched(moment.number);
+    let known = moments::watched(view.number);
     let own = known.clone().unwrap_or_else(moments::fresh);
     let mut cursor = storage.open_scan(request, Rc::clone(&own))?;
     let (slice, has_more) = cursor.next_slice()?;
-    if known.is_none() && (has_more || moment.scans > 1) {
-        moments::watch(storage, moment.number, &own, &moment.tables)?;
+    if known.is_none() && (has_more || view.scans > 1) {
+        moments::watch(storage, view.number, &own, &view.tables)?;
     }
     Ok((Some(slice), has_more.then(|| keep(cursor))))
 }
 
-/// Ends a snapshot, from any thread.
+/// Ends a read view. May be called on any thread.
 pub fn end_moment(number: u64) {
     inbox::post(move || moments::end(number));
 }
@@ -92,7 +93,7 @@ pub fn end_moment(number: u64) {
 struct OpenScan {
     /// The cursor; None when all is read.
     kept: Option<Kept>,
-    /// A slice that is read already.
+    /// The slice that was read when the scan was opened.
     first: Option<TupleBatch>,
     /// Whether reading may wait for the disk.
     yields: bool,
@@ -129,7 +130,7 @@ fn read(number: u64) -> Result<(TupleBatch, bool)> {
     let mut cursor = cursor.ok_or_else(|| Error::internal("a scan was read after it was closed"))?;
     let answer = cursor.next_slice();
     match answer {
-        // The entry is gone when the scan was closed meanwhile.
+        // The entry is missing if the scan was closed meanwhile.
         Ok((_, true)) => CURSORS.with_borrow_mut(|cursors| {
             if let Some(place) = cursors.get_mut(&number) {
                 *place = Some(cursor);

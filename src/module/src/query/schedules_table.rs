@@ -9,10 +9,10 @@ use tasks::request::Request;
 use tasks::schedule::Status;
 use wire::message::decode;
 
-/// A master that takes longer leaves the progress of its schedules NULL.
+/// If a master takes longer, the progress of its schedules is shown as NULL.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// On a fiber of the tx thread.
+/// Must run on a fiber of the tx thread.
 pub fn rows(state: &State) -> Result<Vec<Vec<Value>>> {
     let (router, schedules): (&'static Router, _) = (router::get()?, &state.programs.schedules);
     let cursors: Vec<_> = schedules.iter().map(|(name, schedule)| router.cursor_of(name, schedule)).collect();

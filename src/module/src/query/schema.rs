@@ -1,4 +1,4 @@
-//! The catalog as the crate `sql` wants it: one immutable version a statement, readable on any thread.
+//! Presents the catalog to the crate `sql`: each statement gets one immutable version, which any thread can read.
 
 use super::{queries_table, schedules_table};
 use crate::bridge;
@@ -21,12 +21,12 @@ pub struct CatalogSchema {
     pub state: Arc<State>,
     pub me: InstanceName,
     rows: Arc<HashMap<TableId, u64>>,
-    /// Who asks; None for `admin`.
+    /// The calling user; None for `admin`.
     by: Option<Identity>,
 }
 
 impl CatalogSchema {
-    /// What is known before this instance is a member.
+    /// The empty schema, used before this instance has joined a cluster.
     pub fn empty() -> Self {
         Self { state: Arc::default(), me: "".into(), rows: Arc::default(), by: None }
     }
@@ -39,7 +39,7 @@ impl CatalogSchema {
         self.by.clone().unwrap_or_else(Identity::admin)
     }
 
-    /// The same as a role may see it.
+    /// Returns the same schema as visible to a role.
     pub fn seen_by(&self, by: &Identity) -> Self {
         let (state, rows) = (Arc::clone(&self.state), Arc::clone(&self.rows));
         Self { state, me: self.me.clone(), rows, by: Some(by.clone()) }
@@ -49,14 +49,14 @@ impl CatalogSchema {
 static CURRENT: RwLock<Option<Arc<CatalogSchema>>> = RwLock::new(None);
 static ROWS: RwLock<Option<Arc<HashMap<TableId, u64>>>> = RwLock::new(None);
 
-/// The catalog changed. Called on the tx thread.
+/// Publishes a new catalog version. Called on the tx thread.
 pub fn publish(state: &Arc<State>, me: &InstanceName) {
     let rows = ROWS.read().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default();
     let schema = CatalogSchema { state: Arc::clone(state), me: me.clone(), rows, by: None };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
 }
 
-/// New estimates of the tables' sizes. Called on the tx thread.
+/// Publishes new row count estimates. Called on the tx thread.
 pub fn publish_rows(rows: HashMap<TableId, u64>) {
     let rows = Arc::new(rows);
     *ROWS.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&rows));
@@ -164,7 +164,7 @@ impl Schema for CatalogSchema {
     }
 
     fn owners(&self, table: &Table) -> Vec<OwnedRange> {
-        // Tasks lie with their keys, in any tier.
+        // Tasks are stored with their keys, in any tier.
         let tiers = if table.is_internal() { self.state.placement.maps.keys().collect() } else { table.tiers() };
         tiers.into_iter().flat_map(|tier| self.placement(tier)).collect()
     }

@@ -1,7 +1,7 @@
-//! Procedures that are one transaction: `picodata.peer.script`, and the way there.
+//! Runs SQL procedures that compile to a single transaction (scripts), and serves `picodata.peer.script`.
 //!
-//! The instance that is asked runs the script up to its first row, to learn whose that is; the master of that row runs
-//! all of it.
+//! The instance that receives the call runs the script up to its first sharded row, to find that row's owner. The
+//! owner's master then runs the whole script.
 
 use super::Sql;
 use super::schema::{self, CatalogSchema};
@@ -21,13 +21,13 @@ use std::sync::Arc;
 
 pub const DOOR: &str = "picodata.peer.script";
 
-/// How long a procedure may take to be compiled.
+/// The timeout for compiling a procedure.
 const COMPILE_MS: u64 = 10_000;
 
-/// Runs a procedure's script, which was compiled for these definitions; returns its answer.
+/// Runs a procedure's script and returns its result. `definitions` is the schema version that it was compiled for.
 ///
-/// Errors: those of its statements; `SchemaChanged` when there are others by now: the statement is judged anew then;
-/// `InvalidStatement` when its rows are on several replicasets.
+/// Errors: those of its statements; `SchemaChanged` when the schema version has changed, after which the statement is
+/// authorized again; `InvalidStatement` when its rows are on several replicasets.
 pub fn run(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline: Deadline) -> Result<Vec<u8>> {
     run_at_rows(routine, definitions, given, deadline).map_err(|error| match error.code {
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
@@ -45,7 +45,7 @@ fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline
     write_uint(&mut args, definitions);
     write_str(&mut args, &routine.name);
     match routine.id {
-        // `DO`: no catalog has it.
+        // A `DO` block is not in the catalog, so it is sent with the call.
         0 => write_bin(&mut args, &encode(&**routine)?),
         _ => write_nil(&mut args),
     }
@@ -54,11 +54,12 @@ fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline
     router::get()?.run_at_owner(place, &function, &args, deadline)
 }
 
-/// The schema here, which has to have the definitions that the call was judged by.
+/// Returns the local schema, which must have the version in which the call was authorized.
 ///
-/// Errors: `SchemaChanged` when it is older: they are on their way; `Conflict` when it is newer.
+/// Errors: `SchemaChanged` when it is older and will catch up; `Conflict` when it is newer.
 pub(super) fn at_definitions(definitions: u64) -> Result<Arc<CatalogSchema>> {
-    let schema = schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is no member yet"))?;
+    let schema =
+        schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))?;
     let known = schema.state.schema.version;
     if known != definitions {
         let code = if known < definitions { Code::SchemaChanged } else { Code::Conflict };
@@ -67,13 +68,13 @@ pub(super) fn at_definitions(definitions: u64) -> Result<Arc<CatalogSchema>> {
     Ok(schema)
 }
 
-/// The procedure that a call names by these definitions.
+/// Looks up a procedure by name.
 pub(super) fn routine_of(schema: &CatalogSchema, name: &str) -> Result<Arc<Routine>> {
     let known = schema.state.schema.routines.get(name).map(catalog::Shared::arc);
-    known.ok_or_else(|| Error::internal(format!("these definitions have no procedure \"{name}\"")))
+    known.ok_or_else(|| Error::internal(format!("this schema version has no procedure \"{name}\"")))
 }
 
-/// The procedure as compiled for this schema. Yields while it is not.
+/// Returns the procedure compiled for this schema. Yields if it must be compiled first.
 pub(super) fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
     let sql = Sql::get()?;
     let is_named = routine.id != 0;
@@ -91,10 +92,13 @@ pub(super) fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Re
 }
 
 pub(super) fn script_of(procedure: &Procedure) -> Result<&sql::front::routine::Script> {
-    procedure.script.as_ref().ok_or_else(|| Error::new(Code::SchemaChanged, "the procedure is no transaction any more"))
+    procedure
+        .script
+        .as_ref()
+        .ok_or_else(|| Error::new(Code::SchemaChanged, "the procedure is no longer a single transaction"))
 }
 
-/// Looks for the first row of a script that lives somewhere.
+/// Runs a script up to its first sharded row, and records that row's bucket.
 #[derive(Default)]
 struct Search {
     found: Option<(TableId, BucketId)>,
@@ -104,7 +108,7 @@ impl Site for Search {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             self.found = Some((layout.table.id, bucket));
-            return Err(Error::internal("a script was not sent on"));
+            return Err(Error::internal("a script was not forwarded to the owner of its rows"));
         }
         let read = storage::get()?.run_one(operation);
         if let Answer::Refused(error, _) = wire::read_answer(&mut Reader::new(&read))? {
@@ -115,7 +119,7 @@ impl Site for Search {
     }
 }
 
-/// The master of the script's rows.
+/// Runs a script on the master that owns its rows.
 struct Master<'a, 'b> {
     steps: &'a mut Steps<'b>,
     first: Option<BucketId>,
@@ -127,7 +131,7 @@ impl Site for Master<'_, '_> {
         (self.steps)(operation, answer).map_err(|error| match error.code {
             Code::WrongBucket if !is_first => {
                 let message = format!(
-                    "the procedure's rows lie on several replicasets: one of table \"{}\" is not with the first",
+                    "the procedure's rows are on several replicasets: one of table \"{}\" is not with the first",
                     layout.table.name
                 );
                 Error::new(Code::InvalidStatement, message)
@@ -138,7 +142,7 @@ impl Site for Master<'_, '_> {
     }
 }
 
-/// `picodata.peer.script(definitions, name, routine or nil, ...)`, with what `Given::write` writes.
+/// `picodata.peer.script(definitions, name, routine or nil, ...)`, where the rest is the call's encoded inputs.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let reply = answer(&args)?;

@@ -1,15 +1,16 @@
-//! Writes are answered when every member in sync has them in its log.
+//! Synchronous replication: a write is acknowledged to the client when every member in sync has it in its WAL.
 //!
-//! The master commits first and then waits; the host's appliers acknowledge each write after their own log has it. Who
-//! is in sync stands in the catalog, so the set shrinks and grows by Raft only. A follower that the governor is told of
-//! as keeping up is waited for from that moment on, before it is counted in; the promise ends when anything about the
-//! follower changes in the catalog, and the catalog counts nobody in on a promise that has ended.
+//! The master commits first and then waits; Tarantool's appliers acknowledge each write once it is in their own WAL.
+//! The set of members in sync is in the catalog, so it changes only through Raft. When the master reports to the
+//! governor that a follower has caught up, it promises to wait for that follower from then on, before the catalog adds
+//! it. The promise ends when the follower's catalog record changes, and the catalog rejects an addition based on an
+//! ended promise.
 //!
-//! A row can be read before it is acknowledged, and before it is in the log. Whoever read such a row waits with the answer
-//! until it can not be lost any more (`settle`).
+//! A row is visible before it is acknowledged, and even before it is in the WAL. A reader of such a row delays its
+//! response until the row can no longer be lost (`settle`).
 //!
-//! A write that is not acknowledged in time, or not before another master takes over, is in this master's log all the
-//! same, so its outcome is unknown.
+//! A write that is not acknowledged in time, or before another master takes over, is still in this master's WAL, so its
+//! outcome is unknown.
 
 use crate::host::setup;
 use crate::host::{Deadline, Event, Waiter, clock, failpoint, fiber, relays, turn};
@@ -23,9 +24,9 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::{Rc, Weak};
 
-/// How often Lua is asked where the host's clocks can not be read.
+/// The interval for polling through Lua when Tarantool's vector clocks cannot be read directly.
 const POLL_S: f64 = 0.001;
-/// A member without a number has never followed anybody, so it has nothing.
+/// A member without a replica id has never replicated, so it has no rows.
 const NO_NUMBER: u32 = u32::MAX;
 
 type Rules = replication::Acks<InstanceName>;
@@ -40,28 +41,28 @@ struct Waiting {
     waiter: Waiter,
     since_ms: u64,
     is_write: bool,
-    /// Another master is to take over.
+    /// Whether another master is taking over.
     is_deposed: Cell<bool>,
 }
 
-/// Commits of which some are on their way to the log.
+/// Tracks the commits that are waiting for the WAL.
 struct Commits {
     last: Cell<u64>,
     underway: RefCell<BTreeSet<u64>>,
-    /// Fires when one ended that somebody waits for.
+    /// Fires when a commit ends while a fiber is waiting.
     ended: Event,
     awaited: Cell<usize>,
-    /// Users' functions that run and commit by themselves, unseen.
+    /// The number of running user functions, whose own commits are not tracked.
     functions: Cell<usize>,
 }
 
 struct Acks {
-    /// Whom a write waits for.
+    /// Decides which members a write waits for.
     rules: RefCell<Rules>,
     /// In the order of their targets, because commits end in the order of the log.
     waiting: RefCell<VecDeque<Weak<Waiting>>>,
     timeout_ms: Cell<u64>,
-    /// What had been written at the last report in which a follower lagged.
+    /// This instance's LSN at the last report in which a follower lagged.
     nudged: Cell<u64>,
 }
 
@@ -81,13 +82,13 @@ fn commits() -> Result<&'static Commits> {
     })
 }
 
-/// A commit that may not be in the log yet; until it is dropped.
+/// Marks a commit as possibly not yet in the WAL, until dropped.
 pub struct Commit {
     commits: &'static Commits,
     number: u64,
 }
 
-/// A commit begins. Errors: `Storage` when there is no memory.
+/// Registers a commit. Errors: `Storage` when there is no memory.
 pub fn begin_commit() -> Result<Commit> {
     let commits = commits()?;
     let number = commits.last.get() + 1;
@@ -96,12 +97,12 @@ pub fn begin_commit() -> Result<Commit> {
     Ok(Commit { commits, number })
 }
 
-/// A user's function that may commit; until it is dropped.
+/// Marks a user function that may commit as running, until dropped.
 pub struct Function {
     commits: &'static Commits,
 }
 
-/// A function that may commit begins. Errors: `Storage` when there is no memory.
+/// Registers a function that may commit. Errors: `Storage` when there is no memory.
 pub fn begin_function() -> Result<Function> {
     let commits = commits()?;
     commits.functions.set(commits.functions.get() + 1);
@@ -123,9 +124,9 @@ impl Drop for Commit {
     }
 }
 
-/// Waits until all that could be read here just now is in the logs of all members in sync. Yields, unless it is.
+/// Waits until every row that is visible now is in the WAL of all members in sync. Yields only if it must wait.
 ///
-/// Errors: `Timeout` when it is not after `ack_timeout_ms`.
+/// Errors: `Timeout` after `ack_timeout_ms`.
 pub fn settle() -> Result<()> {
     let commits = commits()?;
     let last = commits.last.get();
@@ -138,13 +139,13 @@ pub fn settle() -> Result<()> {
         waited?;
     }
     if commits.functions.get() > 0 {
-        // Passes through the log behind whatever they have committed.
+        // This write reaches the WAL after anything that those functions have committed.
         notes::write_number(notes::BARRIER_KEY, 0)?;
     }
     wait(false).map_err(|error| match error.code {
         Code::Unknown => Error::new(
             Code::Timeout,
-            "what was read is not in the logs of all members in sync yet, and could be lost with this master",
+            "the rows read are not in the logs of all members in sync yet, and could be lost with this master",
         ),
         _ => error,
     })
@@ -164,7 +165,7 @@ fn acks() -> &'static Acks {
     })
 }
 
-/// Takes over what the catalog says.
+/// Updates the members to wait for after a catalog change.
 pub fn on_change(node: &'static Node, state: &State) {
     let acks = acks();
     acks.timeout_ms.set(state.settings.count(Setting::AckTimeoutMs) as u64);
@@ -190,18 +191,18 @@ pub fn on_change(node: &'static Node, state: &State) {
     acks.wake(false);
 }
 
-/// The members' numbers in Tarantool's replication.
+/// The members' replica ids in Tarantool's replication.
 struct Numbers(Vec<(u32, String)>);
 
 impl Numbers {
     fn read() -> Self {
         Self(history::numbers().unwrap_or_else(|error| {
-            log::error!("the members' numbers can not be read: {error}");
+            log::error!("the members' replica ids cannot be read: {error}");
             Vec::new()
         }))
     }
 
-    /// The number of a member by its UUID; None before it has followed anybody.
+    /// The replica id of a member by its UUID; None if it has never replicated.
     fn of(&self, uuid: &str) -> Option<u32> {
         self.0.iter().find(|(_, of)| of == uuid).map(|(number, _)| *number)
     }
@@ -211,13 +212,14 @@ impl Numbers {
     }
 }
 
-/// How many rows of the instance with this number all members in sync had when the present master took over.
+/// The number of rows from the instance with this replica id that all members in sync had when the current master took
+/// over.
 fn shared(number: Option<u32>, replicaset: &Replicaset) -> u64 {
-    replicaset.history.last().map_or(0, |cut| cut.kept.shared.get(number.unwrap_or(0)))
+    replicaset.history.last().map_or(0, |switch_point| switch_point.kept.shared.get(number.unwrap_or(0)))
 }
 
-/// Which of these followers can be added to the members in sync, with the versions of their records: from now on no write is
-/// acknowledged without them, they have all that was written before, and no rows that are not here.
+/// Returns the followers that can be added to the members in sync, with the versions of their catalog records. From now
+/// on no write is acknowledged without them; they have all earlier writes, and no rows that this master lacks.
 pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BTreeMap<InstanceName, u64>> {
     failpoint::reach("ack.promising");
     let (numbers, mine) = (Numbers::read(), history::clock()?);
@@ -225,7 +227,8 @@ pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BT
     Ok(acks().rules.borrow_mut().promise(followers, (mine.number, &mine.clock), number))
 }
 
-/// The members that have not acknowledged for this long what this instance had written, whether or not a client waits for it.
+/// The members that have left a write of this instance unacknowledged for `after_ms`, whether or not a client waits for
+/// it.
 pub fn stuck(after_ms: u64) -> BTreeSet<InstanceName> {
     let acks = acks();
     let oldest = acks.waiting.borrow().iter().find_map(Weak::upgrade).map(|waiting| (waiting.target, waiting.since_ms));
@@ -233,9 +236,11 @@ pub fn stuck(after_ms: u64) -> BTreeSet<InstanceName> {
     acks.rules.borrow_mut().stuck(oldest, now, after_ms, position)
 }
 
-/// Has followers heard that are where they had been before: the host keeps back a position that equals the last one that it
-/// passed on from the connection before, so nothing is heard of a follower that has lost rows and caught up again, until
-/// something is written. Called with each report while some follower lags; writes a row when nobody else does.
+/// Writes a row, if nothing else does, to make followers report their positions. Called with each report while a
+/// follower lags.
+///
+/// Tarantool suppresses a position that equals the last one reported over the previous connection. So a follower that
+/// lost rows and caught up again appears to lag until something is written.
 pub fn nudge(term: u64) {
     let written = written();
     if acks().nudged.replace(written) != written {
@@ -243,15 +248,15 @@ pub fn nudge(term: u64) {
     }
     let nudged = fiber::spawn("pico_nudge", move || {
         if let Err(error) = notes::begin_term(term) {
-            log::warn!("replication: no row to make followers heard: {error}");
+            log::warn!("replication: cannot write the row that makes followers report: {error}");
         }
     });
     if let Err(error) = nudged {
-        log::warn!("replication: no fiber to make followers heard: {error}");
+        log::warn!("replication: cannot start the fiber that makes followers report: {error}");
     }
 }
 
-/// Whether a write may begin.
+/// Checks that enough members are in sync for a write to begin.
 ///
 /// Errors: `TooFewInSync`.
 pub fn check_in_sync() -> Result<()> {
@@ -259,19 +264,20 @@ pub fn check_in_sync() -> Result<()> {
     if now >= wanted {
         return Ok(());
     }
-    let message = format!("the replicaset has {now} members in sync, and min_in_sync wants {wanted} to have a write");
-    Err(Error::new(Code::TooFewInSync, message).with_hint("writes go on when a replica has caught up"))
+    let message = format!("the replicaset has {now} members in sync, and min_in_sync requires {wanted} for a write");
+    Err(Error::new(Code::TooFewInSync, message).with_hint("writes resume when a replica has caught up"))
 }
 
-/// Waits until every member in sync, and as many as `min_in_sync` wants, have all that this instance has written so far.
-/// Yields, unless they have it.
+/// Waits until every member in sync, and at least `min_in_sync` members, have everything that this instance has written
+/// so far. Yields only if it must wait.
 ///
-/// Errors: `Unknown` when they do not in `ack_timeout_ms`.
+/// Errors: `Unknown` after `ack_timeout_ms`.
 pub fn await_in_sync() -> Result<()> {
     wait(true)
 }
 
-/// `is_write`: the members in sync may have become too few for a write since it began; what is read is as safe as it can be.
+/// Waits for acknowledgements. A write also needs `min_in_sync` members, who may have become too few since it began; a
+/// read does not.
 fn wait(is_write: bool) -> Result<()> {
     let acks = acks();
     if acks.rules.borrow().is_deposed() {
@@ -307,15 +313,15 @@ fn wait(is_write: bool) -> Result<()> {
     }
     let position = positions();
     let missing: Vec<String> = acks.rules.borrow().missing(target, position).iter().map(ToString::to_string).collect();
-    let who = if missing.is_empty() { "as many members as min_in_sync wants".into() } else { missing.join(", ") };
+    let who = if missing.is_empty() { "as many members as min_in_sync requires".into() } else { missing.join(", ") };
     let message = format!(
-        "the write is in this master's log, but {who} did not acknowledge it within {} ms: it may be lost if the master is",
+        "the write is in this master's log, but {who} did not acknowledge it within {} ms: it may be lost if the master fails",
         acks.timeout_ms.get()
     );
     Err(Error::new(Code::Unknown, message).with_hint("read before you write it again"))
 }
 
-/// Once a turn of the loop: an acknowledgement wakes the loop, so none is missed.
+/// Runs once per event loop turn. An acknowledgement wakes the loop, so none is missed.
 fn wake_acknowledged() {
     ACKS.with(|cell| {
         if let Some(acks) = cell.get()
@@ -327,13 +333,13 @@ fn wake_acknowledged() {
 }
 
 impl Acks {
-    /// How many rows of this instance all members have that are waited for.
+    /// The number of this instance's rows that all required members have acknowledged.
     fn acknowledged(&self) -> u64 {
         let position = positions();
         self.rules.borrow().acknowledged(position)
     }
 
-    /// Whether so many rows of this instance, which is the master no more, were in the logs of all members in sync. Errors:
+    /// Checks that all members in sync had `target` rows of this instance, which is no longer master. Errors:
     /// `Unknown`.
     fn check_shared(&self, target: u64) -> Result<()> {
         if self.rules.borrow().is_shared(target) {
@@ -343,7 +349,7 @@ impl Acks {
         Err(Error::new(Code::Unknown, message).with_hint("read before you write it again"))
     }
 
-    /// Lets everybody go who waits: others decide now what is kept.
+    /// Wakes all waiters after this master was deposed: it no longer decides which rows are kept.
     fn let_go(&self) {
         for waiting in self.waiting.borrow_mut().drain(..).filter_map(|waiting| waiting.upgrade()) {
             waiting.is_deposed.set(true);
@@ -351,7 +357,7 @@ impl Acks {
         }
     }
 
-    /// Wakes those whose target is reached. Where clocks can not be read, they look by themselves.
+    /// Wakes the waiters whose target is reached. If vector clocks cannot be read directly, waiters poll instead.
     fn wake(&self, may_poll: bool) {
         if relays::written().is_none() && may_poll {
             return;
@@ -381,7 +387,7 @@ impl Acks {
     }
 }
 
-/// How many rows this instance has written of its own.
+/// The number of rows that this instance has written itself: its own LSN.
 pub fn written() -> u64 {
     relays::written().unwrap_or_else(|| told_by_lua().get(&0).copied().unwrap_or(u64::MAX))
 }
@@ -391,12 +397,12 @@ fn now_ms() -> u64 {
     (clock::now_s() * 1e3) as u64
 }
 
-/// How many of these each member has acknowledged, by its number.
+/// Returns a function from a member's replica id to the number of this instance's rows that it has acknowledged.
 fn positions() -> impl Fn(&InstanceName, u32) -> u64 {
-    let told = if relays::written().is_some() { None } else { Some(told_by_lua()) };
-    move |_, number| match &told {
+    let from_lua = if relays::written().is_some() { None } else { Some(told_by_lua()) };
+    move |_, number| match &from_lua {
         None => relays::acknowledged(number),
-        Some(told) => told.get(&number).copied().unwrap_or(0),
+        Some(from_lua) => from_lua.get(&number).copied().unwrap_or(0),
     }
 }
 

@@ -1,8 +1,8 @@
-//! This instance's lease as a master: until when it is certain that no other instance is master in its place.
+//! This instance's master lease: the time until which no other instance can be master in its place.
 //!
-//! The leader's calls for reports renew it; see `replication::lease` for why no two leases meet. It is looked at before
-//! every piece of work, on a clock that also counts while this thread was stopped or the machine suspended: no timer
-//! has to fire in time.
+//! The Raft leader's report requests renew it; `replication::lease` explains why two leases never overlap. It is
+//! checked before every piece of work, against a clock that keeps running while the thread is stopped or the machine is
+//! suspended, so no timer has to fire on time.
 
 use crate::host::clock;
 use replication::lease;
@@ -11,27 +11,27 @@ use std::cell::Cell;
 thread_local! {
     static END_NS: Cell<u64> = const { Cell::new(0) };
     static BEGUN: Cell<u64> = const { Cell::new(0) };
-    /// About when this process began: no stamp of its own is older.
+    /// The approximate start time of this process: none of its own stamps is older.
     static BEGAN_NS: u64 = clock::since_boot_ns();
 }
 
-/// Whether this instance may serve what it is the master of, as of now.
+/// Whether the lease is valid now, so that this instance may serve as master.
 #[inline]
 pub fn holds() -> bool {
     clock::since_boot_ns() < END_NS.get()
 }
 
-/// How many leases have begun: with another number, this instance was without one since.
+/// The number of leases begun so far. If it has changed, this instance was without a lease in between.
 #[inline]
 pub fn number() -> u64 {
     BEGUN.get()
 }
 
-/// Renews the lease, as the leader has sent a stamp of this instance back. Never makes it shorter. Returns whether one
-/// began.
+/// Renews the lease from a timestamp of this instance that the leader has echoed. Never shortens it. Returns whether a
+/// new lease began.
 ///
-/// A stamp that an earlier process gave at this address is of another start of the machine, if not of another machine,
-/// and says nothing on this clock.
+/// A timestamp from an earlier process at this address is ignored: it may be from another boot or another machine, so
+/// it means nothing on this clock.
 pub fn renew(stamp_ns: u64, lease_ms: u64) -> bool {
     if !(BEGAN_NS.with(|began_ns| *began_ns)..=clock::since_boot_ns()).contains(&stamp_ns) {
         return false;

@@ -1,5 +1,5 @@
-//! Rows between the members of a replicaset: which members acknowledge writes, how long this instance may serve as the
-//! master, which member it follows, and the first rows of a newcomer.
+//! Replication within a replicaset: acknowledgement of writes (`acks`), the master's lease (`lease`), the choice of the
+//! member to follow (`history`), and the initial data of a joining instance (`copying`).
 
 pub mod acks;
 pub mod copying;

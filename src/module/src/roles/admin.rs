@@ -1,4 +1,5 @@
-//! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have followed.
+//! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have applied the
+//! change.
 
 use super::loaded::{KIND, Loaded};
 use super::package::Package;
@@ -22,7 +23,7 @@ use wire::message::{decode, encode};
 const SETTLE_MS_DEFAULT: u64 = 10_000;
 const TIMEOUT_MS_DEFAULT: u64 = 3_600_000;
 
-/// The last argument, which also takes `timeout`. The catalog here is up to date afterwards.
+/// Reads the options, which always include `timeout`, and brings the local catalog up to date.
 fn read_options<'a>(node: &Node, mut args: Args<'a>, known: &[&str]) -> Result<(Options<'a>, Deadline)> {
     let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
     args.end()?;
@@ -49,9 +50,9 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let migrations = super::migration_files::list(&package, &state, &name)?;
     let mut release = Release { number: 0, manifest, archive, migrations };
     state.programs.check_deploy(&state, &release)?;
-    let is_there =
+    let is_deployed =
         current.is_some_and(|now| now.archive == archive && now.manifest.version == release.manifest.version);
-    if !is_there || earlier != Some(&release.manifest.config) {
+    if !is_deployed || earlier != Some(&release.manifest.config) {
         release.manifest = inspect(&release, &package, Loaded::check_hooks)?;
         if !release.manifest.tasks.is_empty() || !release.manifest.schedules.is_empty() {
             router::get()?.make_task_table(deadline)?;
@@ -65,7 +66,8 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     call.reply(&status::of(&node.state(), &name)?)
 }
 
-/// Loads a version for a moment, to learn what it offers, to `check` it, and to have it validate its configuration.
+/// Loads a version temporarily, to list its functions, tasks and hooks, run `check` on it, and let it validate its
+/// configuration.
 fn inspect(release: &Release, package: &Package, check: fn(&Loaded) -> Result<()>) -> Result<Manifest> {
     let inspected = Loaded::load(Arc::new(release.clone()), package).map(|(loaded, offers)| {
         let validated = check(&loaded).and_then(|()| validate(&loaded, &release.manifest.config));
@@ -87,19 +89,21 @@ fn inspect(release: &Release, package: &Package, check: fn(&Loaded) -> Result<()
 }
 
 fn validate(loaded: &Loaded, config: &Config) -> Result<()> {
-    loaded.hook("validate", config).map_err(|trouble| Error::from_text(Code::Config, &trouble.error).about("validate"))
+    loaded.hook("validate", config).map_err(|failure| Error::from_text(Code::Config, &failure.error).about("validate"))
 }
 
-/// Proposes what begins a roll-out, and waits for its end. Errors: `RoleFailed`; `Unknown` when it goes on.
+/// Proposes a change that starts a roll-out, and waits for its end. Errors: `RoleFailed`; `Unknown` when it is still
+/// running at the deadline.
 fn roll_out(node: &'static Node, name: &str, change: RoleChange, deadline: Deadline) -> Result<()> {
     let id = node.propose(Op::Programs(ProgramChange::Role { name: name.to_owned(), change }), deadline)?.version;
     let over = node.wait_for(deadline, "the roll-out", |state| match state.programs.roles.get(name) {
         Some(role) if role.rollout.as_ref().is_some_and(|rollout| rollout.id == id) => None,
         role => Some(role.and_then(|role| role.failure.clone()).filter(|failure| failure.rollout == id)),
     });
-    let goes_on =
-        |error: Error| Error::new(Code::Unknown, error.message).with_hint("it goes on: see picodata.role.status()");
-    let failure = over.map_err(goes_on)?;
+    let still_running = |error: Error| {
+        Error::new(Code::Unknown, error.message).with_hint("the roll-out continues: see picodata.role.status()")
+    };
+    let failure = over.map_err(still_running)?;
     let followed = super::await_everywhere(node, true, deadline);
     failure.map_or(followed, |failure| Err(Error::from_text(Code::RoleFailed, &failure.to_string()).about(name)))
 }
@@ -120,8 +124,8 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     call.reply(&status::of(&node.state(), name)?)
 }
 
-/// `configure(name, changes[, {timeout=}])`: returns the role's status. A configuration with which the role fails is
-/// taken back.
+/// `configure(name, changes[, {timeout=}])`: returns the role's status. A configuration that makes the role fail is
+/// rolled back.
 pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let (node, bytes) = (node::get()?, call.copy());
     let mut args = Args::new(call.name(), &bytes)?;
@@ -138,12 +142,12 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let configure = |from: &Config, to: &Config| {
         let change = RoleChange::Configure { before: from.clone(), config: to.clone() };
         super::change(ProgramChange::Role { name: name.into(), change }, deadline)?;
-        // For what the others have reported meanwhile.
+        // Catch up, to see the errors that other instances have reported meanwhile.
         node.catch_up(deadline)
     };
     configure(&before, &config)?;
     let (failed_before, state) = (&state.programs.role(name)?.troubles, node.state());
-    // An instance that was healthy before is named first: only then is the old configuration the better one.
+    // Prefer an instance that was healthy before: only then is restoring the old configuration an improvement.
     let failures = state.programs.role(name)?.present_troubles(&state);
     let Some((instance, failure)) = failures.min_by_key(|(instance, _)| failed_before.contains_key(*instance)) else {
         return call.reply(&status::of(&state, name)?);

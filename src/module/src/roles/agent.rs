@@ -1,7 +1,8 @@
-//! The fiber that keeps one role on this instance as the catalog says. It compares, and remembers no orders.
+//! The agent: a fiber that keeps one role on this instance in line with the catalog. It compares the current state with
+//! the catalog on every pass, and keeps no queue of commands.
 //!
-//! At most two versions are loaded: the one that serves, and either one on trial, in this instance's turn of a roll-out, or
-//! one that retires, until its calls have ended.
+//! At most two versions are loaded: the serving one, and either a version on trial during this instance's turn of a
+//! roll-out, or a retiring version whose calls have not ended yet.
 
 use super::loaded::{KIND, Loaded, trouble};
 use super::package::Package;
@@ -18,10 +19,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// The pauses before a role that has failed is started again double from the first to the longest.
+/// The pause before a failed role is restarted doubles from the first value to the maximum.
 const PAUSE_FIRST_MS: u64 = 200;
 const PAUSE_MAX_MS: u64 = 30_000;
-/// How soon a proposal that has failed is made again.
+/// The pause before a failed proposal is retried.
 const RETRY_MS: u64 = 200;
 
 pub struct Agent {
@@ -30,14 +31,14 @@ pub struct Agent {
     pub due: Due,
     pub lease: Lease,
     pub must_reload: Cell<bool>,
-    /// The catalog version that the role here is in line with.
+    /// The last catalog version that the agent has applied.
     pub followed: Cell<u64>,
     serving: RefCell<Option<Rc<Loaded>>>,
     trial: RefCell<Option<Trial>>,
-    /// With the end of its time.
+    /// The retiring version, and the deadline for its calls to end.
     retiring: RefCell<Option<(Rc<Loaded>, Deadline)>>,
     setback: RefCell<Option<Setback>>,
-    /// When to look again though nothing has happened.
+    /// The time of the next pass if no event comes first.
     next_look: Cell<Deadline>,
 }
 
@@ -45,23 +46,23 @@ pub struct Agent {
 struct Trial {
     rollout: u64,
     loaded: Result<Rc<Loaded>, Trouble>,
-    /// When it has been healthy for long enough; None until it runs.
+    /// The time at which it will have been healthy for long enough; None until it runs.
     settled: Option<Deadline>,
 }
 
-/// The last failure of the version that is to serve.
+/// The last failure of the version that should serve, and its restart delay.
 struct Setback {
     release: Shared<Release>,
     /// None once it runs again.
     trouble: Option<Trouble>,
     pause_ms: u64,
     retry: Deadline,
-    /// A failure after this is a first one again.
+    /// A failure after this time restarts the backoff from the first pause.
     forgiven: Deadline,
 }
 
-/// A file that is there while a process starts a role for the first time. If that ends it, the next process holds the role
-/// back, so that the cluster lives long enough for it to be configured or dropped.
+/// A file that exists while a process starts a role for the first time. If that kills the process, the next process
+/// delays the role, so that the cluster stays up long enough to configure or drop it.
 struct StartMark {
     path: PathBuf,
     was_there: bool,
@@ -98,7 +99,7 @@ impl Agent {
         })
     }
 
-    /// The version that takes new calls. One on trial does when no other runs beside it.
+    /// The version that takes new calls. A version on trial does so if the old one is absent or cannot run beside it.
     pub fn serving(&self) -> Option<Rc<Loaded>> {
         let serving = self.serving.borrow().clone();
         let stands_in =
@@ -123,7 +124,7 @@ impl Agent {
         self.next_look.set(self.next_look.get().min(at));
     }
 
-    /// Until the role is dropped, or the process ends.
+    /// Runs until the role is dropped or the process stops.
     pub fn run(self: &Rc<Self>) {
         while !fiber::is_cancelled() {
             self.due.wait_until(self.next_look.replace(Deadline::NEVER));
@@ -140,7 +141,7 @@ impl Agent {
                 seat::keep(self);
                 self.follow(&state, role);
             }
-            // Only now: a version that was stopped has left its ports to the one that was started in its place.
+            // Release ports only now, so that a new version can take over those of the version that it replaces.
             sandbox::release_ports(KIND, &self.name);
             super::notify();
             if !self.node.state().programs.roles.contains_key(&self.name) && self.loaded().next().is_none() {
@@ -149,7 +150,8 @@ impl Agent {
         }
     }
 
-    /// Before this process is online its catalog may be long past. What a role needs goes first.
+    /// Whether the first pass may run: this instance must be online, because its catalog may be stale until then, and
+    /// the roles that this one needs must go first.
     fn may_begin(&self, state: &State, role: &Role) -> bool {
         let mut needs = role.live().flat_map(|release| &release.manifest.needs).filter_map(|name| super::agent(name));
         self.node.is_online(state) && needs.all(|needed| needed.followed.get() > 0)
@@ -157,7 +159,7 @@ impl Agent {
 
     fn unload_all(&self) {
         let all: Vec<Rc<Loaded>> = self.loaded().collect();
-        // While the lease's fiber finds them.
+        // Stop them while they are still listed, so that the lease's fiber can find them.
         all.iter().for_each(|loaded| loaded.stop());
         self.serving.take();
         self.retiring.take();
@@ -201,10 +203,10 @@ impl Agent {
     }
 
     fn serve_with_backoff(&self, state: &State, role: &Role, release: &Shared<Release>) {
-        // Another version or configuration gets its chance at once.
-        self.setback.borrow_mut().take_if(|setback| setback.release != *release);
-        if let Some(setback) = self.setback.borrow().as_ref().filter(|setback| !setback.retry.has_passed()) {
-            return self.look_again(setback.retry);
+        // A different version or configuration is tried at once.
+        self.setback.borrow_mut().take_if(|backoff| backoff.release != *release);
+        if let Some(backoff) = self.setback.borrow().as_ref().filter(|backoff| !backoff.retry.has_passed()) {
+            return self.look_again(backoff.retry);
         }
         let is_first = self.followed.get() == 0 && release.manifest.hooks.contains("start");
         let mark = is_first.then(|| StartMark::set(self));
@@ -215,15 +217,15 @@ impl Agent {
             ),
             false => (self.serve(state, role, release), PAUSE_FIRST_MS),
         };
-        let mut setback = self.setback.borrow_mut();
+        let mut backoff = self.setback.borrow_mut();
         let Err(trouble) = served else {
-            return setback.iter_mut().for_each(|setback| setback.trouble = None);
+            return backoff.iter_mut().for_each(|backoff| backoff.trouble = None);
         };
-        let last = setback.as_ref().filter(|last| !last.forgiven.has_passed());
+        let last = backoff.as_ref().filter(|last| !last.forgiven.has_passed());
         let pause_ms = last.map_or(first_ms, |last| (last.pause_ms * 2).min(PAUSE_MAX_MS));
         log::error!("role {}: {}: {}; it is started again in {pause_ms} ms", self.name, trouble.step, trouble.error);
         let (retry, forgiven) = (Deadline::after_ms(pause_ms), Deadline::after_ms(pause_ms + 2 * PAUSE_MAX_MS));
-        *setback = Some(Setback { release: release.clone(), trouble: Some(trouble), pause_ms, retry, forgiven });
+        *backoff = Some(Setback { release: release.clone(), trouble: Some(trouble), pause_ms, retry, forgiven });
         self.look_again(retry);
     }
 
@@ -236,7 +238,7 @@ impl Agent {
             Some(serving) => self.tend(state, role, release, &serving),
             None => {
                 let loaded = self.obtain(state, release)?;
-                // Where the lease's fiber finds it while it starts.
+                // List it temporarily, so that the lease's fiber can find it while it starts.
                 self.retiring.replace(Some((Rc::clone(&loaded), Deadline::NEVER)));
                 let tended = self.tend(state, role, release, &loaded);
                 self.retiring.take();
@@ -246,7 +248,7 @@ impl Agent {
         }
     }
 
-    /// The version that is retiring, if it is this one; otherwise that ends now, and this one is loaded.
+    /// Returns the retiring version if it is this release; otherwise unloads that and loads this release.
     fn obtain(&self, state: &State, release: &Shared<Release>) -> Result<Rc<Loaded>, Trouble> {
         if let Some((loaded, _)) = self.retiring.borrow_mut().take_if(|(old, _)| old.release.number == release.number) {
             loaded.is_retiring.set(false);
@@ -266,7 +268,7 @@ impl Agent {
         load().map(|(loaded, _)| loaded).map_err(|error| trouble("load", &error))
     }
 
-    /// Starts or stops a version as its placement says.
+    /// Starts or stops a version according to its placement.
     fn tend(&self, state: &State, role: &Role, release: &Release, loaded: &Rc<Loaded>) -> Result<(), Trouble> {
         let may_run = || !release.is_exclusive() || self.lease.holds();
         if role.is_held_by(state, release, &self.node.me.name) && may_run() {
@@ -280,7 +282,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Gives new calls to another version, and lets the present one retire.
+    /// Sends new calls to another version, and retires the current one.
     fn switch(&self, to: Option<Rc<Loaded>>) {
         to.as_ref().inspect(|to| log::info!("role {}: version {} serves", self.name, to.manifest().version));
         if let Some(old) = self.serving.replace(to) {
@@ -328,7 +330,7 @@ impl Agent {
                 loaded.unload();
                 trial.loaded = Err(trouble);
             } else if loaded.is_started() || !role.is_held_by(state, release, &instance) {
-                // Where nothing of it runs by itself, time would show nothing.
+                // A role without a `start` or `check` hook runs nothing by itself, so waiting would prove nothing.
                 let runs =
                     loaded.is_started() && ["start", "check"].iter().any(|hook| release.manifest.hooks.contains(*hook));
                 trial.settled.get_or_insert(Deadline::after_ms(if runs { rollout.settle_ms } else { 0 }));
@@ -358,7 +360,7 @@ fn excludes(one: &Loaded, other: &Loaded) -> bool {
     one.release.is_exclusive() || other.release.is_exclusive()
 }
 
-/// The tables and procedures that schedules name may come with the migrations, so they are looked for only now.
+/// Checks the tables and procedures that schedules name. This happens only now, because the migrations may create them.
 fn check_schedules(state: &State, release: &Release) -> Result<(), Trouble> {
     release.manifest.schedules.iter().try_for_each(|(name, schedule)| {
         let found = router::submission::policy_of(state, &schedule.submission.task);

@@ -1,4 +1,4 @@
-//! The functions of roles, from any instance: `picodata.role.call`, and `picodata.call` at the master of a key.
+//! Calls the functions of roles from any instance: `picodata.role.call`, and `picodata.call` on the master of a key.
 
 use super::Loaded;
 use crate::access;
@@ -27,11 +27,11 @@ use wire::message::{decode, encode};
 
 pub const DOOR: &str = "picodata.peer.role_call";
 
-/// How long an instance waits for its role before the caller looks for another.
+/// How long an instance waits for its role to be ready before the caller tries another instance.
 const PATIENCE_MS: u64 = 200;
 const FIBERS_MAX: usize = 32;
 
-/// Why a call has come to this instance.
+/// The reason why a call was routed to this instance.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 enum Site {
     Named,
@@ -86,13 +86,13 @@ fn run(Request(name, args, site, timeout_ms, caller): Request<'_>) -> Result<Vec
     }
 }
 
-/// None while there is no audit.
+/// The client to name in audit events; None while auditing is off.
 fn client_of(caller: RoleId) -> Option<Client> {
     audit::client()?;
     node::get().ok()?.state().access.roles.get(&caller).map(|user| Client::of_user(&user.name))
 }
 
-/// The version that has a function; with `is_placed`, once it is started here.
+/// Waits for a ready version that has the function; with `is_placed`, also for it to be started on this instance.
 ///
 /// Errors: `NotReady`.
 fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
@@ -110,26 +110,26 @@ fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
     loaded.check_room().map(|()| loaded)
 }
 
-/// Returns the caller. A function that calls another passes its own caller on.
+/// Authorizes a call and returns the calling user. A function that calls another passes on its own caller.
 ///
 /// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
 fn admit(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
-    items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} are an array")))?;
+    items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} must be an array")))?;
     nested::check_depth(args)?;
-    let judge = || {
-        let (asker, state) = (access::asker()?, node.state());
+    let check = || {
+        let (user, state) = (access::asker()?, node.state());
         let has = |role: &Role| role.live().any(|release| release.manifest.functions.contains(name));
         if !state.programs.role_of(name).is_some_and(|role| has(role)) {
             return Err(missing(Code::NoSuchFunction, "function", name, state.programs.functions().into_iter()));
         }
-        let Some(by) = asker else { return Ok(context::caller().unwrap_or(ADMIN)) };
+        let Some(by) = user else { return Ok(context::caller().unwrap_or(ADMIN)) };
         by.judge(&state, &[Need { on: Target::Routine(name.into()), rights: Rights::EXECUTE }])
             .map(|()| by.identity.role)
     };
-    judge().or_else(|error| node.catch_up(deadline).map_or(Err(error), |()| judge()))
+    check().or_else(|error| node.catch_up(deadline).map_or(Err(error), |()| check()))
 }
 
-/// `picodata.call`: of a role's function here, of anything else in `query`.
+/// `picodata.call`: handles the functions of roles, and passes any other call to `query`.
 pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let name = items(call.args())?.get(3).and_then(|name| Reader::new(name).str().ok());
@@ -173,7 +173,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&result)
 }
 
-/// Sends a call until it has begun somewhere, and never twice.
+/// Retries a call until it starts on some instance. Never runs it twice.
 fn send(node: &Node, to: impl Fn() -> Result<InstanceName>, request: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
     router::get()?.patiently(deadline, true, || match to().map_err(Failure::NotSent)? {
         here if here == node.me.name => answer(request).map_err(|error| Failure::Refused(error, 0)),
@@ -200,31 +200,33 @@ fn holders(state: &State, name: &str) -> Result<Vec<InstanceName>> {
     Ok(found)
 }
 
-/// This instance if it can, else a healthy one by chance.
+/// Picks this instance if it runs the role, otherwise a random holder, preferably a healthy one.
 fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
     if super::serving(name).is_some_and(|here| here.is_started() && here.manifest().functions.contains(name)) {
         return Ok(node.me.name.clone());
     }
     let state = node.state();
-    let is_troubled =
+    let is_unhealthy =
         |one: &InstanceName| state.programs.role_of(name).is_some_and(|role| role.troubles.contains_key(one));
-    let best = holders(&state, name)?.into_iter().min_by_key(|one| (is_troubled(one), random::number()));
-    best.ok_or_else(|| Error::internal("a role has holders, and none is the best"))
+    let best = holders(&state, name)?.into_iter().min_by_key(|one| (is_unhealthy(one), random::number()));
+    best.ok_or_else(|| Error::internal("no instance was chosen among the role's holders"))
 }
 
-/// A map of the holders' names to their results. Errors: the first of any, after all have run.
+/// Calls the function on all holders, and returns a map from their names to their results. Errors: the first error,
+/// after all calls have ended.
 fn on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
     let holders = holders(&node.state(), name)?;
-    // An instance that stops before the call has begun there is no holder any more.
-    let gone = || Error::new(Code::NoSuchInstance, "the instance is offline");
+    // An instance that stops before the call starts there is no longer a holder, and is skipped.
+    let offline = || Error::new(Code::NoSuchInstance, "the instance is offline");
     let task = |instance: &InstanceName| -> Task<Result<Vec<u8>>> {
         let (instance, request) = (instance.clone(), Rc::clone(&request));
-        let to =
-            move || node.state().topology.instance(&instance)?.is_online().then(|| instance.clone()).ok_or_else(gone);
+        let to = move || {
+            node.state().topology.instance(&instance)?.is_online().then(|| instance.clone()).ok_or_else(offline)
+        };
         Box::new(move || send(node, to, &request, deadline))
     };
     let results = side_by_side::run("pico_role_call", FIBERS_MAX, holders.iter().map(task).collect())?;
-    let results: Vec<_> = holders.iter().zip(results).filter(|(_, result)| *result != Err(gone())).collect();
+    let results: Vec<_> = holders.iter().zip(results).filter(|(_, result)| *result != Err(offline())).collect();
     let mut out = Vec::new();
     write_map_len(&mut out, results.len());
     for (instance, result) in results {

@@ -1,4 +1,4 @@
-//! The functions by which a sandbox runs the fibers that its code starts, and asks about their role.
+//! Functions that a sandbox calls to supervise the fibers that its code starts, and to query the state of their role.
 
 use super::loaded::Loaded;
 use crate::host::lua::{answer_bytes, uint_arg};
@@ -26,11 +26,11 @@ pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
     }
 }
 
-/// Calls the function on the stack; returns whether it returned. Otherwise the error to raise is on top.
+/// Calls the function on the stack; returns whether it succeeded. On failure the error to raise is on top of the stack.
 unsafe fn run_body(l: *mut lua_State, key: Group, group: Group, is_connection: bool) -> bool {
     let (role, mut original) = (Loaded::find(key), None);
     let connection = role.as_deref().filter(|_| is_connection).and_then(Loaded::count_connection);
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let body =
         || unsafe { script::protected_call(l, 0) }.inspect_err(|raised| original = Some(raised.error.to_string()));
     let Err(Raised { error, .. }) = supervisor::run(Some(group), body) else { return true };
@@ -38,7 +38,7 @@ unsafe fn run_body(l: *mut lua_State, key: Group, group: Group, is_connection: b
     let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.scrub(text));
     let is_interrupted = matches!(error.code, Code::LimitExceeded | Code::Cancelled);
     let text = scrub(&error.to_string());
-    // An error object stays one, for `join`.
+    // Keep the original error object for `join`, unless it must be replaced or contains a secret.
     if original.is_none_or(|original| is_interrupted && original == "interrupted" || scrub(&original) != original) {
         // SAFETY: a C call has room for 20 values.
         unsafe { lua::lua_pushlstring(l, text.as_ptr().cast(), text.len()) };

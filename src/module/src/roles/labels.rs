@@ -17,8 +17,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     super::change(ProgramChange::SetLabels { instance, labels, are_given: false }, Deadline::after(TIMEOUT_DEFAULT))
 }
 
-/// Makes the option `labels` this instance's, if it is another than at its last start: otherwise what `set_labels` has
-/// set since stays.
+/// Applies the `labels` option if it has changed since this instance last started. Otherwise the labels set by
+/// `set_labels` since then are kept.
 pub(super) fn announce(node: &'static Node) {
     let (instance, labels) = (node.me.name.clone(), node.config.labels.clone());
     if node.state().programs.given_labels.get(&instance).map_or(labels.is_empty(), |given| *given == labels) {

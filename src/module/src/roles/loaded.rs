@@ -1,4 +1,4 @@
-//! One version of a role in this process: its Lua, its life cycle, and the calls into it.
+//! One loaded version of a role in this process: its Lua sandbox, its life cycle, and the calls into it.
 
 use super::package::Package;
 use crate::host::context::Context;
@@ -23,7 +23,7 @@ static LUA: Script =
 
 /// The kind of its sandboxes.
 pub(super) const KIND: &str = "role";
-/// Calls of one version that run or wait on one instance.
+/// Maximum number of calls of one version that run or wait on one instance.
 const CALLS_MAX: usize = 2_000;
 const CHECK_MS: u64 = 1_000;
 const ERROR_BYTES_MAX: usize = 1_000;
@@ -34,19 +34,19 @@ thread_local! {
 
 pub struct Loaded {
     pub release: Arc<Release>,
-    /// Of its calls, and the fibers that they start. Lua knows the version by its number.
+    /// The supervision group of its calls and the fibers that they start. Lua identifies the version by its number.
     pub(super) group: Group,
-    /// Of the fibers that `start` has started, from its beginning until `stop`.
+    /// The supervision group of the fibers created by `start`; set from the beginning of `start` until `stop`.
     life: Cell<Option<Group>>,
     is_started: Cell<bool>,
-    /// Whether it is to be started here.
+    /// Whether the role's placement includes this instance.
     is_placed: Cell<bool>,
     config: RefCell<Config>,
-    /// Why one of the fibers of its life has ended.
+    /// The error with which a fiber created by `start` has failed.
     crash: RefCell<Option<String>>,
     pub(super) next_check: Cell<Deadline>,
     pub(super) calls: Cell<usize>,
-    /// Those that its servers took before it began to retire.
+    /// The open connections that its servers accepted before it began to retire.
     connections: Cell<usize>,
     pub(super) is_retiring: Cell<bool>,
 }
@@ -71,7 +71,8 @@ fn member(name: &str) -> &str {
 }
 
 impl Loaded {
-    /// Runs `init.lua`; also returns what it offers. Errors: `Syntax`, `Config`, what it raises.
+    /// Runs `init.lua`, and also returns the encoded list of the role's functions, tasks and hooks. Errors: `Syntax`,
+    /// `Config`, any error that it raises.
     pub(super) fn load(release: Arc<Release>, package: &Package) -> Result<(Rc<Loaded>, Vec<u8>)> {
         let loaded = Rc::new(Loaded {
             config: RefCell::new(release.manifest.config.clone()),
@@ -103,7 +104,7 @@ impl Loaded {
         LOADED.with_borrow(|all| all.get(&key)?.upgrade())
     }
 
-    /// Creates the sandbox, and compiles the files in it. That is not on the role's time.
+    /// Creates the sandbox and compiles the files in it. This does not count against the role's timeout.
     fn unpack(&self, package: &Package) -> Result<(), Raised> {
         sandbox::open(self.group, KIND, &self.manifest().name)?;
         for (path, content) in entries(&package.0)? {
@@ -135,17 +136,18 @@ impl Loaded {
         self.is_started.get() && self.life.get().is_some_and(Group::is_open)
     }
 
-    /// Whether functions and handlers may run. Where it is placed they rely on `start`, so only that may call them earlier.
+    /// Whether functions and handlers may run. Where the role is placed they depend on `start`, so until it ends only
+    /// `start` and its fibers may call them.
     pub fn is_ready(&self) -> bool {
         self.is_started.get() || self.life.get().map_or(!self.is_placed.get(), |life| Group::current() == Some(life))
     }
 
-    /// For `role_config()`.
+    /// Sets the configuration that `role_config()` returns.
     fn show_config(&self, config: &Config) -> Result<(), Raised> {
         LUA.call(c"set_config", &[Arg::Number(self.group.0), Arg::Bytes(&config.revealed())]).map(drop)
     }
 
-    /// Has it loaded with this configuration, and not started.
+    /// Ensures that it is stopped, but loaded with this configuration.
     pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), Trouble> {
         self.stop();
         self.is_placed.set(false);
@@ -167,19 +169,19 @@ impl Loaded {
         supervisor::run_apart(group, until, program).map_err(|raised| self.scrubbed(raised))
     }
 
-    /// The text without the secrets of the configuration.
+    /// Removes the configuration's secrets from a string.
     pub(super) fn scrub(&self, text: &str) -> String {
         self.config.borrow().scrub(text)
     }
 
     fn scrubbed(&self, mut raised: Raised) -> Raised {
-        // A secret may reach from the message into the hint.
+        // Scrub both as one string: a secret may span the message and the hint.
         let Error { message, hint, .. } = Error::from_text(raised.error.code, &self.scrub(&raised.error.to_string()));
         (raised.error.message, raised.error.hint) = (message, hint);
         raised
     }
 
-    /// Runs a step of the life cycle, if the role has it.
+    /// Runs a life cycle hook, if the role has it.
     pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), Trouble> {
         let group = self.life.get().filter(|life| life.is_open()).unwrap_or(self.group);
         let deadline = Deadline::after_ms(self.manifest().timeout_ms);
@@ -187,8 +189,8 @@ impl Loaded {
         ran.map(drop).map_err(|raised| trouble(step, &Error::internal(config.scrub(&raised.error.to_string()))))
     }
 
-    /// Has it run with this configuration, and checks its health when that is due. After a failure it is stopped.
-    /// `may_start` is asked at the last moment.
+    /// Ensures that it runs with this configuration, and checks its health when due. Stops it after a failure.
+    /// `may_start` is called immediately before the start.
     pub(super) fn keep_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
         self.tend(config, may_start).inspect_err(|_| self.stop())
     }
@@ -219,7 +221,7 @@ impl Loaded {
         self.crash.take().map_or(Ok(()), |error| Err(trouble("a fiber", &Error::internal(error))))
     }
 
-    /// Also after a `start` that failed, which may have taken something.
+    /// Runs the `stop` hook and ends its fibers. Also runs after a failed `start`, which may have acquired resources.
     pub(super) fn stop(&self) {
         if self.life.get().is_none() {
             return;
@@ -235,12 +237,12 @@ impl Loaded {
         self.next_check.set(Deadline::NEVER);
     }
 
-    /// Ends the fibers of its life at once. Does not yield.
+    /// Interrupts the fibers created by `start`. Does not yield.
     pub(super) fn end_fibers(&self) {
         self.life.get().inspect(|life| life.close());
     }
 
-    /// A fiber of this group has raised. One that `start` created fails the role.
+    /// Handles an error in a fiber of this group. If `start` created the fiber, the role fails.
     pub(super) fn fiber_failed(&self, group: Group, error: String) {
         if self.life.get() == Some(group) {
             self.crash.replace(Some(error));
@@ -248,7 +250,7 @@ impl Loaded {
         }
     }
 
-    /// None when it retires already: then new connections must not keep it from ending.
+    /// Registers a connection. None if the version is already retiring: new connections must not keep it loaded.
     pub(super) fn count_connection(&self) -> Option<Connection<'_>> {
         (!self.is_retiring.get()).then(|| {
             self.connections.set(self.connections.get() + 1);
@@ -256,13 +258,13 @@ impl Loaded {
         })
     }
 
-    /// Whether no call and no connection runs that it has to wait for.
+    /// Whether all its calls and connections have ended.
     pub(super) fn is_drained(&self) -> bool {
         self.calls.get() == 0 && self.connections.get() == 0
     }
 
-    /// Whether it stays started for the calls that an orderly stop lets finish. The stop hands the replicaset over first,
-    /// which ends a placement on `masters`. A role with a lease can not stay.
+    /// Whether it stays started so that its calls can finish during a graceful shutdown. The shutdown first hands over
+    /// the master role, which would end a placement on `masters`. A role with a lease cannot stay.
     pub(super) fn is_finishing(&self) -> bool {
         drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_exclusive()
     }
@@ -273,7 +275,7 @@ impl Loaded {
         }
     }
 
-    /// Errors: `NotReady` when it takes no call just now.
+    /// Errors: `NotReady` when it cannot accept a call now.
     pub(super) fn check_room(&self) -> Result<()> {
         super::memory::check()?;
         if self.calls.get() >= CALLS_MAX {
@@ -287,14 +289,14 @@ impl Loaded {
 
     fn counted(
         &self,
-        within: (Group, Context),
+        scope: (Group, Context),
         entry: &'static CStr,
         name: &str,
         input: Vec<u8>,
         deadline: Deadline,
     ) -> Result<Vec<u8>, Raised> {
         self.calls.set(self.calls.get() + 1);
-        let result = self.run(within, entry, name, input, deadline);
+        let result = self.run(scope, entry, name, input, deadline);
         self.calls.set(self.calls.get() - 1);
         self.tell_if_drained();
         result
@@ -309,17 +311,17 @@ impl Loaded {
 
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
     pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, Raised> {
-        // That of `one` ends with the lease.
+        // For a role with `place: one`, computing must stop when the lease ends.
         let group = self.life.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
         self.counted((group, context_of(task)), c"compute", &task.name, shown::order(task, None), deadline)
     }
 
-    /// Whether `compute` may run; what runs is interrupted when that ends.
+    /// Whether `compute` may run. Running attempts are interrupted when this becomes false.
     pub fn may_compute(&self) -> bool {
         if self.release.is_exclusive() { self.is_started() } else { self.group.is_open() }
     }
 
-    /// Runs the transaction of a task on this fiber: with what was computed, its `apply`.
+    /// Runs a task's transaction on this fiber: its `run`, or its `apply` if `computed` is given.
     pub fn handle(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, Raised> {
         let id = task.id().to_string();
         let args = [

@@ -1,4 +1,4 @@
-//! Makes room when Lua takes more than `lua_memory_max_mb`: collects garbage, and then resets roles and procedures one by
+//! Frees memory when Lua uses more than `lua_memory_max_mb`: collects garbage, then resets roles and procedures one by
 //! one, the largest first. A role is reloaded; a procedure loses its globals, its fibers and its running calls.
 
 use super::agent::Agent;
@@ -12,8 +12,8 @@ pub use lua_memory::{check, is_short};
 
 /// The pause when no reset has helped.
 const PAUSE_S: f64 = 5.0;
-/// A procedure that holds less is left alone. Roles are reloaded in any case, as a last resort: the estimate misses what
-/// they keep in libraries of the machine.
+/// A procedure that uses less is not reset. Roles are reloaded regardless, as a last resort: the estimate misses memory
+/// that they hold through system libraries.
 const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn start() -> Result<()> {
@@ -32,11 +32,11 @@ pub(super) fn start() -> Result<()> {
     .map(drop)
 }
 
-/// Returns whether there is room now.
+/// Frees Lua memory; returns whether enough is free now.
 fn make_room() -> Result<bool> {
-    // Just below the limit all time would go into collecting.
+    // Aim for 90% of the limit: just below it, all time would be spent collecting garbage.
     let collect = || lua_memory::inspect(sandbox::collect).map(|bytes| bytes < lua_memory::limit() / 10 * 9);
-    // Far above it there may be no time to collect first.
+    // Far above the limit there may be no time to collect first.
     let is_urgent = is_above_percent(150);
     if !is_urgent && collect()? {
         return Ok(true);

@@ -1,4 +1,5 @@
-//! On the Raft leader: runs the migrations of roll-outs. `catalog::programs::migration` says why each step runs once.
+//! Runs the migrations of roll-outs, on the Raft leader. `catalog::programs::migration` explains why each step runs
+//! exactly once.
 
 use super::loaded::trouble;
 use super::package::Package;
@@ -17,9 +18,9 @@ use wire::message::encode;
 use xxhash_rust::xxh3::xxh3_64;
 
 const RETRY_S: f64 = 0.2;
-/// How often one leader tries a step whose outcome is unknown, or that the state of the cluster has failed.
+/// Maximum attempts by one leader at a step that fails with a transient error or an unknown outcome.
 const ATTEMPTS_MAX: usize = 5;
-/// An empty way down undoes nothing, and the next deploy would run the file a second time.
+/// The reason for not running an empty down migration: it undoes nothing, and the next deploy would run the file again.
 const EMPTY: &str = "has no statements";
 
 pub fn start(node: &'static Node) -> Result<()> {
@@ -28,7 +29,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         while !fiber::is_cancelled() {
             let state = node.state();
             created.retain(|name, _| state.programs.roles.get(name).is_some_and(|role| role.script().is_some()));
-            // Tables that change their tier would refuse its steps.
+            // Wait for a relocation to end: its tables would reject the migration's steps.
             let may_run = state.placement.relocation.is_none();
             match state.programs.roles.values().find(|role| may_run && role.script().is_some()) {
                 None => _ = node.catalog.changed.wait(Deadline::NEVER),
@@ -51,7 +52,7 @@ struct Runner<'a> {
     node: &'static Node,
     role: &'a str,
     rollout: u64,
-    /// As of this runner's last entry: with its ticket.
+    /// The script as of this runner's last Raft entry, including its ticket.
     script: Script,
 }
 
@@ -62,7 +63,7 @@ impl<'a> Runner<'a> {
         runner.go_on(Progress::Resumed).map(|()| runner)
     }
 
-    /// Returns the next ticket.
+    /// Proposes a progress record, and returns the next ticket.
     fn note(&self, progress: Progress) -> Result<u64> {
         let change = RoleChange::Migrate { ticket: self.script.ticket, progress };
         let op = Op::Programs(ProgramChange::Role { name: self.role.to_owned(), change });
@@ -87,7 +88,7 @@ impl<'a> Runner<'a> {
             Script { is_down: true, .. } => steps::of(down.clone(), true)?,
             _ => steps::of(up, true)?,
         };
-        // A file that ran to its end is undone as a whole or not at all.
+        // A file that ran to its end is undone completely or not at all.
         if let Script { is_down: true, failed_step: None, step: 0, receipt: None, .. } = self.script
             && state.programs.role(self.role)?.is_undoing_failure()
             && let Some(reason) =
@@ -118,7 +119,7 @@ impl<'a> Runner<'a> {
         self.note(Progress::Failed { instance: self.node.me.name.clone(), error }).map(drop)
     }
 
-    /// For the message of a step that has failed: the parts of its file that will not be undone.
+    /// Describes the parts of a failed file that will not be undone, for the error message.
     fn remains(&self, steps: &[Step], down: Vec<Located>, created: &Created) -> Result<String> {
         let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
         if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
@@ -128,12 +129,13 @@ impl<'a> Runner<'a> {
             && at > 0
             && let Some(reason) = undoing(steps, at, down)?.chunks(1).find_map(|step| created.objection(&state, step))
         {
-            text += &format!("; a part of its way down is skipped, as it {reason}");
+            text += &format!("; a part of its down migration is skipped, as it {reason}");
         }
         Ok(text)
     }
 
-    /// The outcome of the present step. The outer error means that this runner can not go on.
+    /// Runs the current step, retrying transient errors, and returns its outcome. The outer error means that this
+    /// runner cannot continue.
     fn run_until_known(&mut self, file: &str, text: &str) -> Result<Result<()>> {
         let mut attempts = 1;
         loop {
@@ -171,8 +173,9 @@ fn has(steps: &[Step], effect: Effect) -> bool {
     steps.iter().any(|step| step.effect == effect)
 }
 
-/// The way down of a file that failed at a step. One by one, as each may find nothing to undo. Which statement answers
-/// which is not known, so those on rows, and those on rights, run only if all of their kind ran up.
+/// Returns the down steps for a file that failed at step `failed`. They run one by one, because each may find nothing
+/// to undo. It is not known which down statement undoes which up statement, so those on rows, and those on privileges,
+/// run only if all up statements of their kind ran.
 fn undoing(up: &[Step], failed: usize, down: Vec<Located>) -> Result<Vec<Step>> {
     let (done, left) = up.split_at(failed.min(up.len()));
     let mut down = steps::of(down, false)?;
@@ -191,7 +194,8 @@ fn overtaken() -> Error {
     Error::new(Code::Cancelled, "another instance has taken it over")
 }
 
-/// Errors: `Unknown` when this instance got the rows from a snapshot, or held them for their table.
+/// Whether the Raft entry at `index` wrote its rows. Errors: `Unknown` when this instance received the rows in a
+/// snapshot, or buffered them while their table was missing.
 fn are_written(role: &str, index: u64) -> Result<bool> {
     let is_noted = |outcome: &bool| notes::read_number(&notes::migration_key(role, *outcome)) == Ok(index);
     let unknown = || Error::new(Code::Unknown, "the new Raft leader does not know whether the rows were written");

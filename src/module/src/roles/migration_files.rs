@@ -1,4 +1,5 @@
-//! The migrations that a deploy brings. Those that have run are recognised; all others are checked before any runs.
+//! Lists and validates the migration files of a deploy. Files that have already run are matched with their records; all
+//! others are checked before any of them runs.
 
 use super::package::{MigrationText, Package};
 use super::steps::{self, Located};
@@ -9,7 +10,7 @@ use catalog::programs::migration::Migration;
 use model::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Words in the names of files that lie among migrations and are none.
+/// Words in a file name which suggest that the file is not an up migration.
 const SUSPECT_WORDS: [&str; 16] = [
     "down",
     "downgrade",
@@ -33,7 +34,7 @@ const SUSPECT_WORDS: [&str; 16] = [
 const SUSPECT_FOLDER_WORDS: [&str; 7] =
     ["archive", "archived", "deprecated", "disabled", "draft", "obsolete", "unused"];
 
-/// The migrations of a package in their order. A new file without statements does not count yet.
+/// Returns a package's migrations in order. A new file without statements is skipped.
 ///
 /// Errors: `Config`, `Syntax`, `Unsupported`, `AlreadyExists`.
 pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migration>> {
@@ -74,9 +75,9 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
     }
     check_order(&with_recorded_names(applied), &with_recorded_names(&compared))?;
     let Some(name) = suspect else { return Ok(files) };
-    let message = format!("{name} has no number of its own, and its name looks like that of a way down or a copy");
-    let hint =
-        "name a way down NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
+    let message =
+        format!("{name} has no number of its own, and its name looks like that of a down migration or a copy");
+    let hint = "name a down migration NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
     Err(Error::new(Code::Config, message).with_hint(hint))
 }
 
@@ -89,7 +90,8 @@ fn digit_groups(name: &str) -> Vec<u128> {
     name.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
 }
 
-/// Several tools give a way down the number of its way up: `001.undo.sql`, `001_a.rollback.sql`, or Flyway's `U1__a.sql`.
+/// Whether a file name looks like a copy or a down migration. Several tools give a down migration the number of its up
+/// migration: `001.undo.sql`, `001_a.rollback.sql`, or Flyway's `U1__a.sql`.
 fn is_suspect(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let after_u = name.rsplit('/').next().and_then(|file| file.strip_prefix('u'));
@@ -106,8 +108,8 @@ fn is_suspect_folder(name: &str) -> bool {
 fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migration>> {
     let refused = |message: &str, hint: &str| Err(Error::new(Code::Config, message).with_hint(hint));
     if ["/down.sql", "_down.sql", "-down.sql"].iter().any(|end| path.to_ascii_lowercase().ends_with(end)) {
-        let message = "its name looks like that of a way down, and it would run on the way up";
-        return refused(message, "name a way down NAME.down.sql, and any other file otherwise");
+        let message = "its name looks like that of a down migration, but it would run as an up migration";
+        return refused(message, "name a down migration NAME.down.sql, and rename any other file");
     }
     if let Some(folder) = unnumbered_folders(path).find(|folder| is_suspect_folder(folder)) {
         let message =
@@ -121,7 +123,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     match &down {
         _ if !up.is_empty() => {}
         Some(down) if !down.is_empty() => {
-            return refused("all its statements are in its way down", "write the statements up before `-- down`");
+            return refused("all its statements are in its down migration", "write the statements up before `-- down`");
         }
         _ => return Ok(None),
     }
@@ -136,13 +138,14 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     let (steps_up, has_down) = (steps::of(up, true)?, down.is_some());
     steps::of(down.unwrap_or_default(), true)?;
     if let Some(object) = steps::created_in_vain(&steps_up).filter(|_| has_inner_comment && !has_down) {
-        let message = format!("it creates {object} and drops it again, so one of its comments may begin the way down");
-        return refused(&message, "write `-- down` alone on a line where the way down begins, or at the end");
+        let message =
+            format!("it creates {object} and drops it again, so one of its comments may begin the down migration");
+        return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end");
     }
     Ok(Some(Migration { name, digest, has_down, is_half_undone: false }))
 }
 
-/// A file with the name of one that has run. It gets the recorded hash if it has the same statements.
+/// Reads a file that has the name of an applied migration. It gets the recorded hash if its statements are the same.
 fn recognise(package: &Package, state: &State, role: &str, known: &Migration) -> Result<Migration> {
     let (name, text) = (&known.name, package.migration(&known.name)?);
     let mut file = Migration {
@@ -156,7 +159,7 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
         return Ok(file);
     }
     if let Some(earlier) = package.earlier_up(name)?.filter(|up| earlier_digests(up).contains(&known.digest)) {
-        // An older build may have run the way down too, behind a marker that it did not know.
+        // An older build may have run the down migration too, if it did not recognize its marker.
         file.has_down &= has_texts(&text.up, &earlier);
         file.digest = known.digest;
     } else if deployed_text(state, role, known)?.is_some_and(|deployed| deployed.normalized == text.normalized) {
@@ -165,7 +168,8 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
     Ok(file)
 }
 
-/// The text of a recorded migration in the role's current version, which tells more than an older hash does.
+/// Returns a recorded migration's text from the role's current version, which allows a better comparison than an old
+/// hash.
 fn deployed_text(state: &State, role: &str, known: &Migration) -> Result<Option<MigrationText>> {
     let current = state.programs.roles.get(role).and_then(|role| role.current.as_ref());
     let release =

@@ -1,13 +1,13 @@
-//! Roles: the programs of applications, deployed through the catalog and run by every instance.
+//! Roles: application code that is deployed through the catalog and run by every instance.
 //!
 //! | | |
 //! |---|---|
-//! | `admin`, `package`, `status` | what operators ask for, and the files that they bring |
-//! | `migration_files`, `steps` | which migrations a version brings, and what their statements do |
+//! | `admin`, `package`, `status` | the operators' commands, and the files of a role |
+//! | `migration_files`, `steps` | the migrations of a version, and the effects of their statements |
 //! | `migrate`, `undo` | on the Raft leader: the migrations of a roll-out, and how far a failed one is undone |
-//! | `agent`, `seat` | one fiber for each role brings this instance in line with the catalog |
-//! | `loaded`, `call`, `fibers` | a version in its sandbox, the way to its functions, and the fibers that it starts |
-//! | `memory` | makes room when Lua takes too much memory |
+//! | `agent`, `singleton` | one fiber per role brings this instance in line with the catalog; the lease of `place: one` |
+//! | `loaded`, `call`, `fibers` | a version in its sandbox, calls of its functions, and the fibers that it starts |
+//! | `memory` | frees memory when Lua uses too much |
 
 pub mod admin;
 mod agent;
@@ -46,7 +46,7 @@ const START_MS: u64 = 60_000;
 thread_local! {
     static AGENTS: RefCell<BTreeMap<String, Rc<Agent>>> = const { RefCell::new(BTreeMap::new()) };
     static CHANGED: Cell<Option<&'static Event>> = const { Cell::new(None) };
-    /// The catalog version that the agents were last told of.
+    /// The last catalog version that the agents were notified of.
     static TOLD: Cell<u64> = const { Cell::new(0) };
     static IS_ENDING: Cell<bool> = const { Cell::new(false) };
 }
@@ -57,7 +57,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     migrate::start(node)
 }
 
-/// Fires when what roles serve here may have changed.
+/// Fires when the roles served on this instance may have changed.
 pub fn changed() -> Result<&'static Event> {
     CHANGED.get().ok_or_else(|| Error::internal("roles are not started"))
 }
@@ -66,7 +66,7 @@ fn notify() {
     CHANGED.get().inspect(|changed| changed.notify_all());
 }
 
-/// The catalog changed. Does not wait.
+/// Applies settings and wakes the agents after a catalog change. Does not wait.
 pub fn on_change(node: &'static Node, state: &State) {
     if TOLD.replace(state.version) == state.version {
         return;
@@ -76,7 +76,7 @@ pub fn on_change(node: &'static Node, state: &State) {
     programs::on_change(state);
     for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_ENDING.get()) {
         if let Err(error) = start_agent(node, name) {
-            log::error!("role {name}: no fiber: {error}");
+            log::error!("role {name}: cannot start a fiber: {error}");
         }
     }
     wake_agents();
@@ -116,14 +116,14 @@ pub fn started() -> Vec<Rc<Loaded>> {
     agents().iter().filter_map(|agent| agent.serving()).filter(|loaded| loaded.is_started()).collect()
 }
 
-/// Waits until all roles here are as the catalog says now, or have failed to be.
+/// Waits until all agents have applied the current catalog version, successfully or not.
 fn await_agents(node: &Node, deadline: Deadline) -> Result<()> {
     let version = node.state().version;
     let have_followed = || agents().iter().all(|agent| agent.followed.get() >= version).then_some(());
     changed()?.wait_until(deadline, "the roles of this instance", have_followed)
 }
 
-/// The last step of an instance's start.
+/// Sets this instance's labels and waits for its roles. This is the last step of startup.
 pub fn await_start(node: &'static Node) {
     labels::announce(node);
     wake_agents();
@@ -132,14 +132,14 @@ pub fn await_start(node: &'static Node) {
     }
 }
 
-/// Stops all roles, before the process ends.
+/// Stops all roles before the process exits.
 pub fn shut_down(deadline: Deadline) -> Result<()> {
     IS_ENDING.set(true);
     wake_agents();
     changed()?.wait_until(deadline, "roles to stop", || agents().is_empty().then_some(()))
 }
 
-/// Proposes a change, and waits until every online instance has followed it.
+/// Proposes a change, and waits until every online instance has applied it.
 pub fn change(change: ProgramChange, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
     let is_about_roles = matches!(change, ProgramChange::Role { .. } | ProgramChange::SetLabels { .. });
@@ -163,7 +163,7 @@ fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     logins::await_in_place(node, deadline)
 }
 
-/// `picodata.peer.roles_applied(index, seconds)`: returns when the roles here have followed an entry of the log.
+/// `picodata.peer.roles_applied(index, seconds)`: returns when the local roles have applied a Raft entry.
 pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
     schema_change::serve_wait(call, applied)
 }

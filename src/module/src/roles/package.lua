@@ -1,5 +1,4 @@
--- The texts of a role that are not Lua, read with what the command line has for them. All functions return
--- MessagePack.
+-- Reads a role's non-Lua files with the same parsers as the command line. All functions return MessagePack.
 local migration = require('picodata.migration')
 local msgpack = require('msgpack')
 local decode = require('picodata.script').decode

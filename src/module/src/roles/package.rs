@@ -1,4 +1,5 @@
-//! The files of a role: as they are given, as the catalog keeps them, and what is read from them.
+//! A role's package of files: builds it from a deploy's argument, splits it for storage in the catalog, and reads its
+//! manifest and migrations.
 
 use super::steps::Located;
 use crate::host::script::{Arg, COMMON, Script};
@@ -17,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 static LUA: Script = Script { name: c"=picodata.package", source: include_str!("package.lua"), uses: &[&COMMON] };
 
-/// An entry of the log takes less than 1 MiB.
+/// The size of an uploaded piece: a Raft entry must be smaller than 1 MiB.
 const PIECE_BYTES: usize = 256 << 10;
 const FILES_MAX: usize = 2_000;
 const MANIFEST_BYTES_MAX: usize = 256 << 10;
@@ -26,7 +27,7 @@ const MANIFEST_BYTES_MAX: usize = 256 << 10;
 pub struct Package(pub Vec<u8>);
 
 impl Package {
-    /// Takes such a map in any order, or the name of a folder on this machine.
+    /// Builds a package from a map of paths to contents in any order, or from the name of a folder on this machine.
     ///
     /// Errors: `Argument`, `Config`, `LimitExceeded`.
     pub fn given(argument: &[u8]) -> Result<Package> {
@@ -34,7 +35,10 @@ impl Package {
         let mut files = BTreeMap::new();
         for (path, content) in entries(folder.as_deref().unwrap_or(argument))? {
             let content = Reader::new(content).str_bytes().or_else(|_| Reader::new(content).bin());
-            files.insert(path, content.map_err(|_| Error::new(Code::Argument, format!("{path} is no string")))?);
+            files.insert(
+                path,
+                content.map_err(|_| Error::new(Code::Argument, format!("the content of {path} is not a string")))?,
+            );
         }
         let bytes: usize = files.iter().map(|(path, content)| path.len() + content.len()).sum();
         if bytes > FILES_BYTES_MAX || files.len() > FILES_MAX {
@@ -52,7 +56,7 @@ impl Package {
         Ok(Package(packed))
     }
 
-    /// Errors: `Conflict` when the catalog has it no more.
+    /// Reads a package from the catalog. Errors: `Conflict` when it is no longer there.
     pub fn stored(programs: &Programs, archive: Archive) -> Result<Package> {
         Ok(Package(programs.pieces(archive)?.iter().map(|piece| piece.as_slice()).collect::<Vec<_>>().concat()))
     }
@@ -69,11 +73,11 @@ impl Package {
         match entries(&self.0)?.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(path)) {
             Some((_, content)) => Reader::new(content).bin(),
             None => Err(Error::new(Code::Config, format!("the role has no {path}"))
-                .with_hint("`picodata role new NAME` makes a folder with all that it needs")),
+                .with_hint("`picodata role new NAME` creates a folder with all required files")),
         }
     }
 
-    /// What `role.yaml` says. Errors: `Config`.
+    /// Parses `role.yaml`. Errors: `Config`.
     pub fn manifest(&self) -> Result<Manifest> {
         let text = self.file("role.yaml")?;
         self.file("init.lua")?;
@@ -96,24 +100,24 @@ impl Package {
         Ok(self.paths()?.into_iter().find(|path| recorded_name(path) == name).unwrap_or(name))
     }
 
-    /// A migration, whose way down stands behind its line `-- down`, or in `NAME.down.sql`. Errors: `Config`.
+    /// Reads a migration. Its down part follows the line `-- down`, or is in `NAME.down.sql`. Errors: `Config`.
     pub fn migration(&self, name: &str) -> Result<MigrationText> {
         let path = self.migration_path(name)?;
         let mut text: MigrationText = decode(&read(c"migration", self.file(path)?)?)?;
         let stem = path.rsplit_once('.').map_or(path, |(stem, _)| stem).trim_end_matches(".up");
-        if let (None, Ok(apart)) = (&text.down, self.file(&format!("{stem}.down.sql"))) {
-            text.down = Some(decode(&read(c"statements", apart)?)?);
+        if let (None, Ok(down_file)) = (&text.down, self.file(&format!("{stem}.down.sql"))) {
+            text.down = Some(decode(&read(c"statements", down_file)?)?);
         }
         Ok(text)
     }
 
-    /// The statements that builds before format 7 run up from a migration; None if they refuse it.
+    /// The up statements of a migration as builds before format 7 read them; None if they reject the file.
     pub fn earlier_up(&self, name: &str) -> Result<Option<Vec<String>>> {
         decode(&read(c"earlier_up", self.file(self.migration_path(name)?)?)?)
     }
 }
 
-/// A migration file as `lua/picodata/migration.lua` reads it, which describes the fields.
+/// A migration file as parsed by `lua/picodata/migration.lua`, which documents the fields.
 #[derive(Deserialize)]
 pub struct MigrationText {
     pub up: Vec<Located>,
@@ -123,7 +127,7 @@ pub struct MigrationText {
     pub has_inner_comment: bool,
 }
 
-/// The MessagePack of `role.yaml`. Where a string is expected, a value stays as it is written: 1.10 is not 1.1.
+/// Converts `role.yaml` to MessagePack. Where a string is expected, a value is kept as written: 1.10 is not 1.1.
 fn read_manifest(bytes: &[u8]) -> Result<Vec<u8>> {
     let root = yaml::parse(&decode::<String>(&read(c"text", bytes)?)?, None)?;
     let type_of = |entry: &str| root.get("config")?.get(entry)?.get("type")?.text();

@@ -1,4 +1,4 @@
--- The calls into the versions of roles that are loaded here, by the keys of their sandboxes. Values are MessagePack.
+-- Calls into the loaded versions of roles, each identified by the key of its sandbox. Values are MessagePack.
 local script, sandbox = ...
 local core = require('picodata.core')
 local facade = require('picodata.facade')
@@ -7,7 +7,7 @@ local msgpack = require('msgpack')
 local runtime = {}
 
 local HOOKS = {'start', 'stop', 'configure', 'check', 'validate'}
---- The life cycle of roles in Cartridge and Tarantool 3.
+--- The life cycle hooks of roles in Cartridge and Tarantool 3.
 local FOREIGN_HOOKS = {'init', 'apply_config', 'validate_config', 'apply'}
 local CRUD = {'get', 'select', 'update', 'delete', 'insert', 'insert_object', 'replace', 'replace_object', 'upsert',
     'upsert_object'}
@@ -19,7 +19,7 @@ local function role_of(key)
     return sandbox.get(key).program
 end
 
---- How the attempts that run have ended themselves, by their Lua threads: a `pcall` does not take that back.
+--- The `retry` or `give_up` request of each running attempt, by Lua thread, so that a `pcall` cannot cancel it.
 local endings = setmetatable({}, {__mode = 'k'})
 
 local function end_attempt(ending)
@@ -27,7 +27,7 @@ local function end_attempt(ending)
     error(ending)
 end
 
---- The result of a program, which fails by returning nil and a reason.
+--- Returns a function's result, or raises if it returned nil and a reason.
 local function outcome(result, reason)
     if result == nil and reason ~= nil then
         error(reason, 0)
@@ -35,7 +35,7 @@ local function outcome(result, reason)
     return result
 end
 
---- The same for an attempt at a task, which also fails by returning false and a reason.
+--- Runs an attempt at a task. Like `outcome`, but returning false and a reason is also a failure.
 local function attempt(handler, key, ...)
     local thread = coroutine.running()
     endings[thread] = nil
@@ -48,7 +48,7 @@ local function attempt(handler, key, ...)
     return outcome(result, reason)
 end
 
---- What `compute` and handlers end an attempt with.
+--- The methods with which `compute` and handlers end an attempt.
 local Task = {
     retry = function(seconds, reason)
         end_attempt({retry_after = seconds, message = reason or 'the handler asked to be run again'})
@@ -78,12 +78,12 @@ end
 
 local function expect(value, kind, what)
     if type(value) ~= kind then
-        script.raise('CONFIG', 'init.lua: %s is a %s, not %s', what, kind, type(value))
+        script.raise('CONFIG', 'init.lua: %s must be a %s, not %s', what, kind, type(value))
     end
     return value
 end
 
---- A role may have parts of its own, but one that looks like a missing part of ours is a mistake.
+--- Rejects a member whose name looks like a misspelling of a missing standard member. Other extra members are allowed.
 local function check_spelling(role)
     for given_name in pairs(role) do
         local word = tostring(given_name):lower()
@@ -95,7 +95,7 @@ local function check_spelling(role)
     end
 end
 
---- What a role offers, as `Manifest::offering` reads it.
+--- Lists a role's functions, tasks and hooks, in the format of `Manifest::offering`.
 local function offers(role)
     local found = {functions = {}, tasks = {}, hooks = {}}
     for name, func in pairs(expect(role.functions or {}, 'table', 'functions')) do
@@ -119,7 +119,7 @@ function runtime.set_config(key, config)
     sandbox.get(key).config = msgpack.decode(config)
 end
 
---- The globals that only roles have.
+--- Adds the globals that only roles have.
 local function add_globals(instance)
     local env = instance.env
 
@@ -140,7 +140,7 @@ local function add_globals(instance)
 end
 jit.off(add_globals, true)
 
---- Runs `init.lua`; returns what it offers.
+--- Runs `init.lua`; returns the role's functions, tasks and hooks.
 function runtime.load(key, name)
     local instance = sandbox.get(key)
     add_globals(instance)
@@ -153,7 +153,7 @@ function runtime.load(key, name)
     return script.pack(offers(role))
 end
 
---- Whether a text calls a member of this name, besides defining it.
+--- Whether the source code calls a member of this name, apart from defining it.
 local function calls(text, name)
     return text:gsub('function%s+[%w_.:]+', ''):find('[.:]' .. name .. '%s*%(') ~= nil
 end
@@ -170,7 +170,7 @@ function runtime.check_hooks(key)
     end
 end
 
---- One step of the life cycle. It fails by raising, or by returning false or nil and a reason.
+--- Runs a life cycle hook. It fails by raising an error, or by returning false, or nil and a reason.
 function runtime.hook(key, name, config)
     local step = role_of(key)[name]
     if step == nil then
@@ -197,7 +197,7 @@ function runtime.compute(key, name, order)
     return script.pack(box.tuple.is(result) and result:totable() or result)
 end
 
---- The transaction of a task: its `run`, or with what was computed its `apply`. Returns the task's result.
+--- Runs a task's transaction: its `run`, or its `apply` if `computed` is given. Returns the task's result.
 function runtime.handle(key, name, id, number, task_key, idempotency_key, args, computed)
     local handler = role_of(key).tasks[name]
     task_key = task_key and msgpack.decode(task_key)

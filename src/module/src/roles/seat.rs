@@ -1,4 +1,5 @@
-//! The lease of a role with `place: one`, on the instance that has its seat. `Tenancy` says why no two meet.
+//! Holds and renews the lease of a role with `place: one`, on the instance that the catalog assigns it to. The timing
+//! rules in `catalog::programs` ensure that two leases never overlap.
 
 use super::agent::Agent;
 use crate::host::{Deadline, clock, fiber};
@@ -23,7 +24,7 @@ impl Lease {
         self.tenancy.get().holds(now_ms())
     }
 
-    /// After the usual pause, or when the lease begins or ends.
+    /// The time of the next check: after the renewal interval, or earlier if the lease begins or ends.
     fn next_look(&self) -> Deadline {
         let (Tenancy { from_ms, until_ms, .. }, now_ms) = (self.tenancy.get(), now_ms());
         let ahead = [from_ms, until_ms].into_iter().filter(|at_ms| *at_ms > now_ms).map(|at_ms| at_ms - now_ms);
@@ -31,13 +32,14 @@ impl Lease {
     }
 }
 
-/// The role's seat, if it is this process's.
+/// The role's lease record in the catalog, if it names this process.
 fn own_seat(agent: &Agent) -> Option<Seat> {
     let seat = agent.node.state().programs.roles.get(&agent.name)?.seat.clone()?;
     (seat.instance == agent.node.me.name && seat.incarnation == agent.node.facts.incarnation.get()).then_some(seat)
 }
 
-/// Has the lease renewed as long as this process has the seat. By a fiber of its own: the agent may be waiting for the role.
+/// Starts renewing the lease, for as long as the catalog assigns it to this process. Uses its own fiber, because the
+/// agent may be blocked in the role's code.
 pub fn keep(agent: &Rc<Agent>) {
     if !agent.lease.is_kept.get() && own_seat(agent).is_some() {
         let renewing = Rc::clone(agent);
@@ -46,16 +48,16 @@ pub fn keep(agent: &Rc<Agent>) {
 }
 
 fn renew(agent: &Agent) {
-    let (lease, mut held) = (&agent.lease, false);
+    let (lease, mut is_held) = (&agent.lease, false);
     let mut enforce = || {
-        if held != lease.holds() {
-            held = !held;
+        if is_held != lease.holds() {
+            is_held = !is_held;
             agent.due.wake();
         }
-        if !held {
+        if !is_held {
             agent.loaded().filter(|loaded| loaded.release.is_exclusive()).for_each(|loaded| loaded.end_fibers());
         }
-        held
+        is_held
     };
     while (enforce() || own_seat(agent).is_some()) && !fiber::is_cancelled() {
         let (began_ms, next) = (now_ms(), lease.next_look());

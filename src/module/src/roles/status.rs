@@ -1,4 +1,4 @@
-//! `picodata.role.status`: roles as the catalog knows them.
+//! `picodata.role.status`: the state of roles according to the catalog.
 
 use crate::access;
 use crate::host::{Call, Deadline};
@@ -11,7 +11,7 @@ use model::{Error, Result};
 use serde_json::{Value, json};
 use wire::message::encode;
 
-/// How long it waits to be up to date: without a leader it shows what it has.
+/// How long to wait for the catalog to catch up. Without a leader, the local state is shown.
 const CATCH_UP_MS: u64 = 500;
 
 /// `status([name])`: one role, or an array of all.
@@ -94,7 +94,7 @@ fn version(release: Option<&Shared<Release>>) -> Option<&str> {
     release.map(|release| release.manifest.version.as_str())
 }
 
-/// In Lua a null is true.
+/// Removes null fields, because a MessagePack null is truthy in Lua.
 fn without_nulls(mut object: Value) -> Value {
     object.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
     object

@@ -1,4 +1,4 @@
-//! The statements of a migration as steps, with what each of them creates and removes.
+//! Splits a migration's statements into steps, and finds the objects that each step creates and removes.
 
 use crate::bridge;
 use crate::host::Deadline;
@@ -21,7 +21,7 @@ pub enum Effect {
     Nothing,
 }
 
-/// A statement with its place in its file. Lines count from 1, and `column` is the number of characters before it.
+/// A statement with its position in its file. Lines count from 1, and `column` is the number of characters before it.
 #[derive(Clone, Deserialize)]
 pub struct Located {
     pub text: String,
@@ -29,7 +29,7 @@ pub struct Located {
     column: usize,
 }
 
-/// Where a statement begins, in the text of its step and in its file.
+/// The start position of a statement, in the text of its step and in its file.
 struct Start {
     line_in_step: usize,
     line: usize,
@@ -45,7 +45,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// An error of this step's text, with its position counted from the beginning of the file.
+    /// Converts an error's position in this step's text to a position in the file.
     pub fn locate(&self, error: Error) -> Error {
         locate(&self.starts, error)
     }
@@ -67,7 +67,7 @@ fn locate(starts: &[Start], error: Error) -> Error {
     }
 }
 
-/// An object as a statement names it. Columns and constraints begin with their table.
+/// An object as a statement names it. Columns and constraints are qualified by their table.
 #[derive(Clone, PartialEq)]
 pub enum Name {
     Table(String),
@@ -88,9 +88,9 @@ pub enum Action {
     },
     /// Deletes rows of a table, or converts the values of a column.
     Erases(Name),
-    /// Sets a column to NULL, its default or a constant, from which its values can not be computed again.
+    /// Sets a column to NULL, its default or a constant, from which its values cannot be computed again.
     Overwrites(Name),
-    /// Gives some object this name.
+    /// Renames some object to this name.
     RenamesTo(String),
     /// Inserts or updates rows of a table.
     Writes(String),
@@ -114,14 +114,14 @@ impl fmt::Display for Name {
     }
 }
 
-/// With `joins`, schema changes that follow one another are one step: they take effect together or not at all.
+/// Parses statements into steps. With `joins`, consecutive schema changes form one atomic step.
 ///
 /// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
 pub fn of(statements: Vec<Located>, joins: bool) -> Result<Vec<Step>> {
-    // The parser needs a thread's stack.
+    // The parser needs the larger stack of a worker thread.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
         let mut steps = Vec::<Step>::new();
-        // The line of the last step's text on which a statement that joins it begins.
+        // The line in the last step's text at which the next joined statement would begin.
         let mut next_line = 1;
         for (number, Located { text, line, column }) in (1..).zip(statements) {
             let start = |line_in_step| Start { line_in_step, line, column };
@@ -198,7 +198,7 @@ fn schema_action(action: &SchemaAction) -> Option<Action> {
         DropView { name, cascade, .. } => Action::Drops { name: Name::View(name.text.clone()), cascade: *cascade },
         DropIndex { name, .. } => drops(Name::Index(name.text.clone())),
         DropSequence { name, .. } => drops(Name::Sequence(name.text.clone())),
-        // Views that call it are looked at whether or not it says CASCADE.
+        // Dependent views are checked whether or not the statement says CASCADE.
         DropRoutine { name, .. } => Action::Drops { name: Name::Routine(name.text.clone()), cascade: true },
         Truncate { table, .. } => Action::Erases(Name::Table(table.text.clone())),
         RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
@@ -220,15 +220,15 @@ fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
     }
 }
 
-/// An object that these steps create and drop for good, without using it for anything that stays. A file whose way
-/// down was taken for a part of its way up looks like that.
+/// Returns an object that these steps create and drop again without using it for anything lasting. That suggests a file
+/// whose down migration was mistaken for part of its up migration.
 pub fn created_in_vain(steps: &[Step]) -> Option<&Name> {
     let actions: Vec<&Action> = steps.iter().flat_map(|step| &step.actions).collect();
     let dropped: Vec<&Name> = actions
         .iter()
         .filter_map(|action| if let Action::Drops { name, .. } = action { Some(name) } else { None })
         .collect();
-    // Those created since the last statement that may have used them, and those of them that are dropped.
+    // Objects created since the last statement that may have used them, and those of them that are dropped.
     let (mut unused, mut in_vain) = (Vec::<&Name>::new(), Vec::<&Name>::new());
     for action in actions {
         match action {

@@ -1,8 +1,8 @@
 //! Limits the automatic undo of a failed deploy to the objects that the deploy has created.
 //!
-//! The Raft leader compares the catalog before and after each step that it runs up. So `CREATE TABLE IF NOT EXISTS`
-//! counts only if it made the table. The record is in the leader's memory: a new leader knows of no object that was
-//! created before its term, and drops none of them.
+//! The Raft leader compares the catalog before and after each up step, so `CREATE TABLE IF NOT EXISTS` counts only if
+//! it created the table. The record is in the leader's memory: a new leader does not know the objects created before
+//! its term, and drops none of them.
 
 use super::steps::{Action, Effect, Name, Step};
 use catalog::State;
@@ -27,7 +27,8 @@ enum Object {
 pub struct Created {
     rollout_and_term: (u64, u64),
     objects: BTreeSet<Object>,
-    /// Whether it has removed older rows or columns. Its own tables and columns may hold their only copy then.
+    /// Whether it has removed pre-existing rows or columns. Its own tables and columns may then hold the only copy of
+    /// that data.
     has_removed_data: bool,
 }
 
@@ -39,7 +40,7 @@ impl Created {
         }
     }
 
-    /// Records a step that ran up, with the catalog before and after it. One on rows may have failed halfway.
+    /// Records an up step, given the catalog before and after it. A step on rows may have failed halfway.
     pub fn note(&mut self, step: &Step, before: &State, after: &State, has_succeeded: bool) {
         if has_succeeded || step.effect == Effect::Rows {
             let mut renamed = Vec::new();
@@ -62,7 +63,8 @@ impl Created {
         }
     }
 
-    /// Why these steps must not run down automatically, as the end of a sentence that begins with "it".
+    /// Returns the reason why these down steps must not run automatically, as the end of a sentence that begins with
+    /// "it".
     pub fn objection(&self, state: &State, steps: &[Step]) -> Option<String> {
         let mut renamed = Vec::new();
         for action in steps.iter().flat_map(|step| &step.actions) {
@@ -89,7 +91,8 @@ impl Created {
         None
     }
 
-    /// Whether a name means nothing, or something that was created. A name that was given since `state` may mean anything.
+    /// Whether a name refers to no object, or to one that this deploy created. The target of a rename since `state` may
+    /// refer to anything.
     fn may_remove(&self, state: &State, name: &Name, renamed: &[&str]) -> bool {
         !renamed.iter().any(|new| mentions(name, new))
             && find(state, name).is_none_or(|object| self.objects.contains(&object))

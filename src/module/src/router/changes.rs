@@ -1,4 +1,4 @@
-//! Changes that an SQL statement computed, on their way to box: for each replicaset one operation that applies all of
+//! Sends the row changes of an SQL statement to the storages. Each replicaset gets one operation, which applies all of
 //! its changes or none.
 
 use super::execute::operate_at;
@@ -19,15 +19,15 @@ use std::sync::Arc;
 use tasks::Id;
 use tasks::request::Request;
 
-/// Replicasets that one statement writes to at the same time.
+/// Maximum number of replicasets that one statement writes to concurrently.
 const TARGETS_MAX: usize = 64;
-/// Changes are encoded in one turn of the loop until they have this much.
+/// Bytes of changes to encode between two yields.
 const TURN_BYTES: usize = 4 << 20;
 
 /// A change in its wire form.
 type Encoded = (BucketId, Vec<u8>);
 
-/// What came of the changes of one replicaset.
+/// The changes sent to one replicaset, and their result.
 struct Outcome {
     target: Rc<Target>,
     changes: Vec<Encoded>,
@@ -35,12 +35,12 @@ struct Outcome {
 }
 
 impl Router {
-    /// Applies changes to one table: all that belong to one replicaset in one transaction there, replicasets side by
-    /// side. Returns how many rows changed.
+    /// Applies changes to one table, in one transaction per replicaset, concurrently. Returns the number of changed
+    /// rows.
     ///
-    /// Errors: `Conflict` when a row is not as it was expected and nothing was changed; `SchemaChanged` when the table
-    /// is another by now and nothing was changed; `DuplicateKey`; `Unknown`. After a failure on one replicaset the
-    /// message says what was done where, and a code that invites to try again becomes `Unknown` when rows were changed.
+    /// Errors: `Conflict` when a row does not have the expected values and nothing was changed; `SchemaChanged` when
+    /// the table's definition has changed and nothing was changed; `DuplicateKey`; `Unknown`. After a failure on one
+    /// replicaset the message lists the outcome on each, and a retryable code becomes `Unknown` if any row was changed.
     pub fn write_changes(&'static self, table: &Table, changes: Vec<RowChange>, deadline: Deadline) -> Result<u64> {
         let mut route = self.route_of(table)?;
         let encoded = encode_all(&route, &changes)?;
@@ -55,23 +55,23 @@ impl Router {
             return global::write(&route.layout.table, list, deadline);
         }
         self.check_sizes(table.id, encoded.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
-        let mut left = encoded;
+        let mut remaining = encoded;
         let mut report = Report::default();
         let result = self.patiently(deadline, true, || {
             let present = self.snapshot().table_by_id(table.id).cloned().map_err(Failure::NotSent)?;
             present.layout.for_request(table.version, || are_whole).map_err(Failure::NotSent)?;
             if present.has_switched_since(&route.layout.table) {
-                let rebucketed = left.iter().map(|(_, change)| present.writer().rebucket_change(change));
-                left = rebucketed.collect::<Result<_>>().map_err(Failure::NotSent)?;
+                let rebucketed = remaining.iter().map(|(_, change)| present.writer().rebucket_change(change));
+                remaining = rebucketed.collect::<Result<_>>().map_err(Failure::NotSent)?;
                 route = present;
             }
             let mut last = None;
-            for outcome in self.send_changes(&route.layout, std::mem::take(&mut left), deadline)? {
+            for outcome in self.send_changes(&route.layout, std::mem::take(&mut remaining), deadline)? {
                 match outcome.result {
                     Ok(changed) => report.done(&outcome.target.replicaset, changed),
                     Err(failure) => match retry::next(failure.clone(), true) {
                         Next::Wait { .. } => {
-                            left.extend(outcome.changes);
+                            remaining.extend(outcome.changes);
                             last = Some(failure);
                         }
                         Next::Fail(error) => {
@@ -80,21 +80,22 @@ impl Router {
                     },
                 }
             }
-            // What is left is not tried once the statement has failed.
+            // Do not retry the remaining changes once the statement has failed.
             match last {
                 Some(failure) if !report.has_failed() => Err(failure),
                 _ => Ok(()),
             }
         });
-        // A change that is left was not made.
-        report.not_tried(left.len());
-        report.into_result(result.err().map(|error| explained(&route, &left, error)))
+        // The remaining changes were not applied.
+        report.not_tried(remaining.len());
+        report.into_result(result.err().map(|error| explained(&route, &remaining, error)))
     }
 
-    /// Applies changes to a sharded table bucket by bucket, each with a receipt of this number, and leaves out the buckets
-    /// that have it: a statement that is run again changes none twice.
+    /// Applies changes to a sharded table bucket by bucket. Each bucket stores `receipt`, and buckets that already have
+    /// it are skipped, so a repeated statement changes no row twice.
     ///
-    /// Errors: the first of any bucket; `Unsupported` for vinyl, which shares no transaction with the receipts.
+    /// Errors: the first error of any bucket; `Unsupported` for vinyl, which cannot share a transaction with the
+    /// receipts.
     pub fn write_once(
         &'static self,
         table: &Table,
@@ -103,7 +104,7 @@ impl Router {
         deadline: Deadline,
     ) -> Result<u64> {
         if table.engine == Engine::Vinyl {
-            let message = format!("table \"{}\" is on vinyl: a migration can not change its rows", table.name);
+            let message = format!("table \"{}\" is on vinyl: a migration cannot change its rows", table.name);
             return Err(Error::new(Code::Unsupported, message).with_hint("run the statement by itself"));
         }
         if table.is_relocating() {
@@ -172,7 +173,7 @@ fn write_list(changes: &[Encoded], out: &mut Vec<u8>) {
     changes.iter().for_each(|(_, bytes)| out.extend_from_slice(bytes));
 }
 
-/// Encodes all changes; other fibers have their turn between some megabytes.
+/// Encodes all changes, yielding after every few megabytes.
 fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<Encoded>> {
     let mut encoded = Vec::with_capacity(changes.len());
     let mut bytes = 0;
@@ -222,7 +223,7 @@ fn encode_row(route: &TableRoute, verb: Verb, row: &[Value], out: &mut Vec<u8>) 
     route.writer().row_of_values(row, out)
 }
 
-/// Writes the verb, the key and what the row must hold; Tarantool's operations must follow.
+/// Writes the verb, the key and the row's expected values. The caller must append Tarantool's update operations.
 fn encode_expected(
     route: &TableRoute,
     verb: Verb,

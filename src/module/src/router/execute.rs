@@ -1,4 +1,4 @@
-//! One operation on its way to the master of its bucket, tried until it is answered or its time is over.
+//! Sends one operation to the master of its bucket, and retries until it gets a response or the deadline passes.
 
 use super::{Master, Router, TableRoute, Target, outage, peer};
 use crate::host::Deadline;
@@ -10,14 +10,14 @@ use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Error, Result, TableId};
 use std::rc::Rc;
 
-/// The first pause before another attempt, where nothing says that it can be made at once; each is twice the last.
+/// The first pause before a retry, unless a catalog change ends it early. Each further pause is twice as long.
 const PAUSE_FIRST_MS: u64 = 2;
 const PAUSE_MAX_MS: u64 = 200;
 
 /// An operation in its wire form.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// The table as of when the request was made; a further attempt looks it up anew.
+    /// The table's route when the request was built. Each retry looks it up again.
     pub route: &'a TableRoute,
     pub bucket: BucketId,
     pub is_write: bool,
@@ -25,14 +25,14 @@ pub struct Request<'a> {
     pub deadline: Deadline,
 }
 
-/// A good answer's bytes.
+/// The encoded response to a successful operation.
 #[derive(Debug)]
 pub struct Reply {
     bytes: Vec<u8>,
 }
 
 impl Reply {
-    /// An answer in the form of `crud::wire` that is no refusal.
+    /// Wraps a successful response in the format of `crud::wire`.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
@@ -46,10 +46,10 @@ impl Reply {
 }
 
 impl Router {
-    /// Runs an operation where its bucket lives.
+    /// Runs an operation on the master that owns its bucket.
     ///
-    /// Errors: what the storage refuses for good; `Timeout` when time ran out with nothing done; `Unknown` when a write
-    /// was sent and not answered.
+    /// Errors: permanent errors of the storage; `Timeout` when the deadline passed and nothing was done; `Unknown` when
+    /// a write was sent and got no response.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
         let mut known = request.route.target(request.bucket);
         let reply = self.patiently(request.deadline, request.is_write, || match known.take() {
@@ -59,19 +59,19 @@ impl Router {
         reply.map_err(|error| request.route.layout.table.explain(request.bucket, error))
     }
 
-    /// An attempt by the present catalog. Errors: why there can be none.
+    /// Makes an attempt using the current catalog. The outer error means that the request could not be sent.
     fn attempt_anew(&self, request: &Request<'_>) -> Result<Result<Reply, Failure>> {
-        let (snapshot, then) = (self.snapshot(), &request.route.layout.table);
-        snapshot.check_request(then)?;
-        let route = snapshot.table_by_id(then.id)?;
-        if !route.has_switched_since(then) {
+        let (snapshot, original) = (self.snapshot(), &request.route.layout.table);
+        snapshot.check_request(original)?;
+        let route = snapshot.table_by_id(original.id)?;
+        if !route.has_switched_since(original) {
             return Ok(self.attempt(request, &*snapshot.target(request.bucket)?));
         }
         let (bucket, operation) = route.writer().rebucket_operation(request.operation)?;
         Ok(self.attempt(&Request { operation: &operation, ..*request }, &*snapshot.target(bucket)?))
     }
 
-    /// Repeats an attempt for as long as its failures are of the kind that passes.
+    /// Repeats `attempt` while it fails with transient errors, until the deadline.
     pub fn patiently<T>(
         &self,
         deadline: Deadline,
@@ -87,13 +87,13 @@ impl Router {
             let (Failure::Refused(last, _) | Failure::NotSent(last) | Failure::NoAnswer(last)) = failure.clone();
             match retry::next(failure, is_write) {
                 Next::Fail(error) => return Err(error),
-                // Without a majority of the cluster nothing changes that could help.
+                // Without a Raft quorum the catalog cannot change, so waiting is useless.
                 Next::Wait { .. } if has_no_leader() => return Err(last),
                 Next::Wait { version } => {
                     if !self.wait_for_change(version, pause_ms, deadline) {
                         return Err(retry::out_of_time(&last));
                     }
-                    // A bucket opens after some milliseconds, and nothing tells routers of it.
+                    // A locked bucket reopens within milliseconds, and routers are not notified of it.
                     pause_ms =
                         if last.code == Code::BucketLocked { pause_ms + 1 } else { pause_ms * 2 }.min(PAUSE_MAX_MS);
                 }
@@ -113,16 +113,16 @@ impl Router {
 
     /// The replicaset that owns a bucket of a table now.
     ///
-    /// Errors: `SchemaChanged` when the table is gone.
+    /// Errors: `SchemaChanged` when the table was dropped.
     pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<Target>> {
         let snapshot = self.snapshot();
         snapshot.table_by_id(table).and_then(|_| snapshot.target(bucket))
     }
 }
 
-/// Runs an operation, in its wire form, at the master of a replicaset. Its answer may be a refusal.
+/// Runs an encoded operation on the master of a replicaset. The response may contain an error of the storage.
 ///
-/// Errors: that there is no master, and what the network says.
+/// Errors: `NoMaster`; network errors.
 pub(super) fn operate_at(
     target: &Target,
     operation: &[u8],
@@ -140,7 +140,7 @@ pub fn has_no_leader() -> bool {
     node::get().is_ok_and(|node| node.raft.leader_by().has_passed())
 }
 
-/// The master that an attempt goes to. Errors: that there is none.
+/// Returns the replicaset's master. Errors: `NoMaster`; `Timeout` after a long outage.
 #[inline]
 pub(super) fn master_of(target: &Target) -> Result<&Master, Failure> {
     let missing = || Error::new(Code::NoMaster, format!("replicaset {} has no master just now", target.replicaset));
@@ -150,15 +150,15 @@ pub(super) fn master_of(target: &Target) -> Result<&Master, Failure> {
 
 /// A function that runs on the master of some bucket.
 pub struct Remote {
-    /// The RPC.
+    /// The name of the RPC endpoint.
     pub door: &'static str,
-    /// The same on this instance: takes its arguments, returns its answer.
+    /// The implementation to call when this instance is the master: encoded arguments in, encoded result out.
     pub here: fn(&[u8]) -> Result<Vec<u8>>,
     pub is_write: bool,
 }
 
 impl Router {
-    /// Runs a function where a bucket lives.
+    /// Runs a function on the master that owns a bucket.
     ///
     /// Errors: as `execute`, and those of the function.
     pub fn run_at_owner(
@@ -173,7 +173,8 @@ impl Router {
         })
     }
 
-    /// The same where a stored key lives. `args` makes the arguments of the key as it is then, and of `Placement::switched`.
+    /// Like `run_at_owner`, for the owner of a stored key. `args` builds each attempt's arguments from the key with its
+    /// current bucket and from `Placement::switched`.
     pub fn run_at_key(
         &self,
         (table, key): (TableId, &[u8]),

@@ -10,13 +10,13 @@ use crud::wire::Verb;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Table};
 
-/// How often a change that was computed from a row is computed again when the row has changed meanwhile.
+/// Maximum attempts at a read-modify-write change whose row keeps changing concurrently.
 const ATTEMPTS_MAX: usize = 20;
 
-/// Appends the stored row with this key, if there is one; returns whether there is. Waits while rows are on their way
-/// here.
+/// Appends the stored row with this key to `out`; returns whether it exists. Waits while this instance is still
+/// receiving the table's rows.
 ///
-/// Errors: `Timeout`, and what Tarantool says.
+/// Errors: `Timeout`; any Tarantool error.
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     let router = super::get()?;
     router.patiently(deadline, false, || {
@@ -25,10 +25,10 @@ pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) 
     })
 }
 
-/// Proposes changes to a global table and waits until this instance has applied them. `changes` is what
-/// `storage::global::write` takes; returns how many rows changed.
+/// Proposes changes to a global table and waits until this instance has applied them. `changes` is in the format of
+/// `storage::global::write`. Returns the number of changed rows.
 ///
-/// Errors: what `storage::global::write` refused, `NoLeader`, `Unknown`.
+/// Errors: those of `storage::global::write`; `NoLeader`; `Unknown`.
 pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64> {
     let node = node::get()?;
     let op = Op::GlobalWrite { table: table.id, table_version: table.version, changes };
@@ -37,14 +37,14 @@ pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64>
     }
     let answer = node.propose(op, deadline).inspect_err(|error| {
         if error.code == Code::SchemaChanged {
-            // So that the next attempt is made for the new definition.
+            // The next attempt must use the new definition.
             let _ = node.catch_up(deadline);
         }
     })?;
     if !node.raft.wait_written(answer.index, deadline) {
-        return Err(Error::new(Code::Unknown, "the rows are written, but this instance did not get them in time"));
+        return Err(Error::new(Code::Unknown, "the write is committed, but this instance did not apply it in time"));
     }
-    let rows = answer.rows.ok_or_else(|| Error::internal("a write to a global table was not answered"))?;
+    let rows = answer.rows.ok_or_else(|| Error::internal("a write to a global table returned no row count"))?;
     Reader::new(&rows).uint()
 }
 
@@ -67,9 +67,9 @@ pub fn write_rows<'a>(
     write(&layout.table, changes, deadline)
 }
 
-/// Updates nothing in the rows with these keys, which gives them the columns that they lack.
+/// Applies an empty update to the rows with these keys, which fills in their missing columns.
 ///
-/// Errors: as `write`; `Conflict` when one of them is gone.
+/// Errors: as `write`; `Conflict` when one of the rows was deleted.
 pub fn touch(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, keys.len());
@@ -77,7 +77,7 @@ pub fn touch(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
         msgpack::write_array_len(&mut changes, 4);
         changes.push(Verb::Update as u8);
         changes.extend_from_slice(key);
-        // No values that are expected, and no operations.
+        // No expected values and no update operations.
         (0..2).for_each(|_| msgpack::write_array_len(&mut changes, 0));
     }
     write(table, changes, deadline).map(drop)
@@ -144,7 +144,7 @@ pub fn upsert(
     })
 }
 
-/// One change of a row that must still be `old`.
+/// Encodes a change of one row, conditional on the row still being `old`.
 fn change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, 1);
@@ -153,8 +153,9 @@ fn change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]
     changes.extend_from_slice(key);
     msgpack::write_array_len(&mut changes, layout.width() * 2);
     for column in 0..layout.width() {
-        let field =
-            layout.column(old, column).ok_or_else(|| Error::new(Code::Corrupted, "a row is shorter than its table"))?;
+        let field = layout
+            .column(old, column)
+            .ok_or_else(|| Error::new(Code::Corrupted, "a row has fewer columns than its table"))?;
         msgpack::write_uint(&mut changes, column as u64);
         changes.extend_from_slice(field);
     }
@@ -162,8 +163,8 @@ fn change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]
     Ok(changes)
 }
 
-/// Reads a row that is to be changed. One that is not here may have been written through another instance and be on its
-/// way.
+/// Reads a row that is about to be changed. A missing row may have just been written through another instance, so this
+/// catches up with the Raft log and reads again.
 fn look_for(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     if read(layout, key, out, deadline)? {
         return Ok(true);

@@ -1,8 +1,8 @@
-//! The router: from a key to the instance that owns it, with patience for what passes.
+//! The router: sends each operation to the master that owns its bucket, and retries after transient errors.
 //!
-//! In come operations with their bucket; they run in this instance's own storage when it is the bucket's master, and
-//! leave for that master otherwise. A snapshot of the catalog, made ready for look-ups, is replaced as a whole when the
-//! catalog changes; a request looks at the present one each time that it tries.
+//! An operation runs in the local storage if this instance is that master, and goes over the network otherwise.
+//! Look-ups use a snapshot of the catalog, which is replaced as a whole on every catalog change. Each attempt uses the
+//! current snapshot.
 
 pub mod changes;
 pub mod execute;
@@ -62,12 +62,12 @@ impl TierRoute {
     }
 }
 
-/// A table and the way to its rows.
+/// A table's layout and the tiers that store its rows.
 pub struct TableRoute {
     pub layout: Arc<Layout>,
     /// The tier's buckets; None for a global table.
     pub tier: Option<Rc<TierRoute>>,
-    /// That tier and those of its rules; for the table of tasks, all.
+    /// The table's own tier and the tiers of its placement rules; all tiers for the task table.
     pub tiers: Vec<Rc<TierRoute>>,
 }
 
@@ -82,9 +82,9 @@ impl TableRoute {
         self.tiers.iter().find_map(|tier| tier.target(bucket))
     }
 
-    /// Whether rows have changed their buckets since a version of the table.
-    pub fn has_switched_since(&self, then: &Table) -> bool {
-        then.version < self.layout.table.location.switched
+    /// Whether a relocation has changed the buckets of rows since the given definition of the table.
+    pub fn has_switched_since(&self, original: &Table) -> bool {
+        original.version < self.layout.table.location.switched
     }
 }
 
@@ -92,7 +92,8 @@ impl TableRoute {
 #[derive(Default)]
 pub struct Snapshot {
     pub version: u64,
-    /// The version that last changed a table: what is compiled from definitions holds as long as this.
+    /// The catalog version of the last table change. Anything compiled from definitions is valid while it stays the
+    /// same.
     pub schema_version: u64,
     /// Whether a schema change is pending.
     pub is_changing: bool,
@@ -131,21 +132,21 @@ impl Snapshot {
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the table was dropped while a request used it"))
     }
 
-    /// The owner of a bucket of any tier. Errors: `SchemaChanged` when its tier is gone.
+    /// The owner of a bucket of any tier. Errors: `SchemaChanged` when its tier was dropped.
     pub fn target(&self, bucket: BucketId) -> Result<Rc<Target>> {
         let target = self.tiers.values().find_map(|tier| tier.target(bucket)).cloned();
-        target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} is of no tier")))
+        target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} does not belong to any tier")))
     }
 
-    /// Errors: `SchemaChanged` when a request that was made for this definition has to be made anew.
-    fn check_request(&self, then: &Table) -> Result<()> {
-        self.table_by_id(then.id)?.layout.table.check_request(then.version)
+    /// Errors: `SchemaChanged` when a request built for this definition must be rebuilt.
+    fn check_request(&self, original: &Table) -> Result<()> {
+        self.table_by_id(original.id)?.layout.table.check_request(original.version)
     }
 
-    fn new(state: &State, ways: &Ways<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
+    fn new(state: &State, resolver: &Ways<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
         let mut tiers = HashMap::new();
         for tier in state.placement.maps.keys() {
-            let route = tier_route(state, ways, tier, before.tiers.get(tier))?;
+            let route = tier_route(state, resolver, tier, before.tiers.get(tier))?;
             tiers.extend(route.map(|route| (tier.clone(), Rc::new(route))));
         }
         let mut snapshot = Snapshot {
@@ -179,7 +180,7 @@ impl Snapshot {
     }
 }
 
-/// What turns a master's name into a way to it.
+/// Finds the master of a replicaset and the connection to it.
 struct Ways<'a> {
     me: &'a InstanceName,
     pool: &'a Pool,
@@ -199,7 +200,7 @@ impl Ways<'_> {
 
 fn tier_route(
     state: &State,
-    ways: &Ways<'_>,
+    resolver: &Ways<'_>,
     tier: &TierName,
     before: Option<&Rc<TierRoute>>,
 ) -> Result<Option<TierRoute>> {
@@ -211,7 +212,11 @@ fn tier_route(
             Some(at) => at,
             None => {
                 let replicaset = range.replicaset.clone();
-                targets.push(Target { master: ways.to_master(state, &replicaset)?, replicaset, ranges: Vec::new() });
+                targets.push(Target {
+                    master: resolver.to_master(state, &replicaset)?,
+                    replicaset,
+                    ranges: Vec::new(),
+                });
                 targets.len() - 1
             }
         };
@@ -227,7 +232,7 @@ fn tier_route(
     Ok(Some(TierRoute { buckets: state.topology.tier(tier)?.buckets(), owners, targets }))
 }
 
-/// Adds a range behind the others, joined to the last one where they touch.
+/// Appends a range, merging it with the last one if they are adjacent.
 fn add_range(ranges: &mut Vec<BucketRange>, range: BucketRange) {
     match ranges.last_mut() {
         Some(last) if last.last + 1 == range.first => last.last = range.last,
@@ -238,7 +243,7 @@ fn add_range(ranges: &mut Vec<BucketRange>, range: BucketRange) {
 /// The router of this process.
 pub struct Router {
     snapshot: RefCell<Rc<Snapshot>>,
-    /// Fires when the catalog, a connection or this instance's part changed: requests that wait try again.
+    /// Fires when the catalog, a connection or this instance's role changes, so that waiting requests retry.
     pub changed: Event,
 }
 
@@ -260,8 +265,8 @@ pub fn get() -> Result<&'static Router> {
     })
 }
 
-/// Tells storage and router what the catalog says now: after each change of it, and when this instance becomes writable
-/// (`is_writable`: box takes writes) or ceases to be.
+/// Updates the storage and the router from the catalog. Called after each catalog change, and whenever `is_writable`
+/// (box accepts writes) changes.
 ///
 /// Errors: `Storage` when there is no memory.
 pub fn install(state: &State, me: &InstanceName, is_writable: bool, pool: &Pool) -> Result<()> {
@@ -278,7 +283,7 @@ pub fn install(state: &State, me: &InstanceName, is_writable: bool, pool: &Pool)
     Ok(())
 }
 
-/// Has refused requests try again: a connection stands, or this instance may serve what it is the master of.
+/// Wakes requests that wait to retry: a connection was established, or this master can serve again.
 pub fn retry() {
     ROUTER.with(|cell| {
         if let Some(router) = cell.get() {
@@ -288,13 +293,13 @@ pub fn retry() {
 }
 
 impl Router {
-    /// The present snapshot. A holder keeps its version while the catalog goes on.
+    /// The current snapshot. It stays unchanged when the catalog changes later.
     pub fn snapshot(&self) -> Rc<Snapshot> {
         Rc::clone(&self.snapshot.borrow())
     }
 
-    /// Waits for something to change that an attempt may depend on, until the catalog here has `version`, at most
-    /// `pause_ms`. False when the deadline has passed.
+    /// Waits at most `pause_ms` for a change notification after which the local catalog has reached `version`. Returns
+    /// false if the deadline has passed or the fiber was cancelled.
     fn wait_for_change(&self, version: u64, pause_ms: u64, deadline: Deadline) -> bool {
         let pause = deadline.min(Deadline::after_ms(pause_ms));
         loop {

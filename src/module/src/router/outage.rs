@@ -1,5 +1,5 @@
-//! Replicasets without a member that could become master. Requests wait for one only for as long as a restart usually
-//! takes; after that they fail at once, whatever their own timeout.
+//! Tracks replicasets that have no member which could become master. Requests wait for such a replicaset only as long
+//! as a restart usually takes; after that they fail at once, whatever their own timeout.
 
 use crate::host::clock;
 use catalog::{Instance, State};
@@ -11,7 +11,7 @@ const WAIT_S: f64 = 10.0;
 
 #[derive(Clone, Copy)]
 struct Outage {
-    /// The latest version among the records of the members in sync. A member that starts again changes it.
+    /// The latest version among the records of the members in sync. A restart of a member changes it.
     version: u64,
     since_s: f64,
 }
@@ -20,7 +20,7 @@ thread_local! {
     static OUTAGES: RefCell<BTreeMap<ReplicasetName, Outage>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The catalog changed.
+/// Updates the list of outages after a catalog change.
 pub(super) fn on_change(state: &State) {
     let (before, topology) = (OUTAGES.take(), &state.topology);
     let outages = topology.replicasets.values().filter_map(|replicaset| {
@@ -35,11 +35,11 @@ pub(super) fn on_change(state: &State) {
     OUTAGES.set(outages.collect());
 }
 
-/// Errors: `Timeout`, which nothing retries, when the replicaset has been down for too long.
+/// Errors: `Timeout`, which is never retried, when the replicaset has been down for too long.
 #[inline]
 pub fn check(replicaset: &ReplicasetName) -> Result<()> {
     let down_s = OUTAGES.with_borrow(|outages| outages.get(replicaset).map(|outage| clock::now_s() - outage.since_s));
     let Some(down_s) = down_s.filter(|down_s| *down_s >= WAIT_S) else { return Ok(()) };
     let message = format!("replicaset {replicaset} has no master: no member in sync has been online for {down_s:.0} s");
-    Err(Error::new(Code::Timeout, message).with_hint("start one; picodata.status() names them"))
+    Err(Error::new(Code::Timeout, message).with_hint("start a member that is in sync; picodata.status() lists them"))
 }

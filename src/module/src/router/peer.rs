@@ -1,4 +1,4 @@
-//! How the router reaches other instances: what the module `net` knows of a request's fate, in this module's types.
+//! Sends requests to other instances, and converts the call errors of `net` to the `Failure` that decides on retries.
 
 use super::stopping;
 use crate::host::Deadline;
@@ -6,9 +6,9 @@ use crate::net::{CallError, Fate, InstancePeer, Priority};
 use crud::retry::Failure;
 use model::Durability;
 
-/// Sends an operation with the batch that its table's durability has in this loop turn, and waits for its answer.
+/// Adds an operation to this event loop turn's batch for its durability level, and waits for the response.
 ///
-/// Errors: what the network says. That the storage refused is in the answer.
+/// Errors: network errors. An error of the storage is part of the response.
 pub fn operate(
     peer: &InstancePeer,
     operation: &[u8],
@@ -21,10 +21,10 @@ pub fn operate(
 
 /// Calls a function of another instance.
 ///
-/// Errors: what the function raises, as `Refused`, and what the network says.
-pub fn call(peer: &InstancePeer, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+/// Errors: the function's own error, as `Refused`; network errors.
+pub fn call(peer: &InstancePeer, endpoint: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
     stopping::check(peer).map_err(Failure::NotSent)?;
-    peer.call(door, args, Priority::Normal, deadline).map_err(failure)
+    peer.call(endpoint, args, Priority::Normal, deadline).map_err(failure)
 }
 
 fn failure(CallError { error, fate }: CallError) -> Failure {

@@ -1,4 +1,4 @@
-//! Rows that an SQL statement looks up by their keys.
+//! Reads rows by primary key for SQL statements.
 
 use super::execute::Request;
 use super::{Router, TableRoute, global};
@@ -8,13 +8,13 @@ use crud::wire::{self, Verb};
 use model::{Code, Error, Result, Table, Value};
 use std::rc::Rc;
 
-/// Keys asked for at the same time; those for one master leave together.
+/// Maximum number of keys read concurrently. Reads for the same master share a batch.
 const KEYS_MAX: usize = 64;
 
 impl Router {
     /// The rows with these primary keys, None where there is none, in the order of the keys.
     ///
-    /// Errors: `SchemaChanged` when the table is another by now; those of reading.
+    /// Errors: `SchemaChanged` when the table's definition has changed; read errors.
     pub fn rows(
         &'static self,
         table: &Table,
@@ -44,9 +44,9 @@ impl Router {
         reply.done()?.first.map(|tuple| route.layout.values_of_stored(tuple)).transpose()
     }
 
-    /// The way to a table that a statement was planned on.
+    /// Returns the route of the table that a statement was planned on.
     ///
-    /// Errors: `SchemaChanged` when it is gone or another by now: the statement has to be planned again.
+    /// Errors: `SchemaChanged` when the table was dropped or altered: the statement must be planned again.
     pub(super) fn route_of(&self, table: &Table) -> Result<Rc<TableRoute>> {
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(table.id)?;

@@ -1,4 +1,5 @@
-//! Requests that touch many buckets: grouped by the replicaset that owns them, side by side, put together again.
+//! Scatter-gather for requests that touch many buckets: splits a request by replicaset, runs the parts concurrently and
+//! merges the results.
 
 use super::execute::{master_of, operate_at};
 use super::{Master, Router, TableRoute, Target, peer};
@@ -19,15 +20,15 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Replicasets asked at the same time for one request.
+/// Maximum number of replicasets called concurrently for one request.
 const TARGETS_MAX: usize = 64;
 
-/// Rows of one table on their way to the storages.
+/// Encoded rows of one table, to be written to the storages.
 pub struct Rows {
     layout: Arc<Layout>,
-    /// Each the element of a many-row operation: a tuple, or what an upsert takes.
+    /// The concatenated elements of a multi-row operation: tuples, or the arguments of upserts.
     pub bytes: Vec<u8>,
-    /// Where each row lies in `bytes`, and its bucket.
+    /// The byte range of each row in `bytes`, and its bucket.
     pub places: Vec<(Range<usize>, BucketId)>,
     pub verb: Verb,
     pub mode: Mode,
@@ -38,11 +39,11 @@ impl Rows {
         Rows { layout: Arc::clone(layout), bytes: Vec::new(), places: Vec::new(), verb, mode }
     }
 
-    /// The same rows in the buckets that they have now.
+    /// Returns the same rows with their current buckets.
     fn rebucketed(&self, route: &TableRoute) -> Result<Rows> {
         let mut rows = Rows::new(&route.layout, self.verb, self.mode);
-        for (place, _) in &self.places {
-            let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[place.clone()]));
+        for (span, _) in &self.places {
+            let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[span.clone()]));
             if self.verb == Verb::Upsert {
                 msgpack::write_array_len(&mut rows.bytes, row.array_len()?);
             }
@@ -57,29 +58,29 @@ impl Rows {
 pub type RowFailure = wire::Failure;
 
 type Part = (Rc<Target>, Vec<usize>);
-/// The rows of a part by their positions, and what came of them.
+/// The positions of the rows sent to one replicaset, and the result.
 type PartOutcome = (Vec<usize>, Result<Vec<wire::Failure>, Failure>);
 
 impl Router {
-    /// Writes rows where their buckets live. Rows that met a moving bucket are sent again. Returns the rows that
-    /// failed, in the order of the request.
+    /// Writes rows to the owners of their buckets, and resends those whose bucket is moving. Returns the failed rows in
+    /// the order of the request.
     pub fn write_rows(&'static self, rows: impl Into<Rc<Rows>>, deadline: Deadline) -> Vec<RowFailure> {
         let mut rows: Rc<Rows> = rows.into();
-        let mut left: Vec<usize> = (0..rows.places.len()).collect();
+        let mut remaining: Vec<usize> = (0..rows.places.len()).collect();
         let mut failures = Vec::new();
         let written = self.patiently(deadline, true, || {
-            let parts = self.parts(&mut rows, &left).map_err(Failure::NotSent)?;
-            // What was sent may be done, also when this fiber was cancelled while it waited.
+            let parts = self.parts(&mut rows, &remaining).map_err(Failure::NotSent)?;
+            // Rows that were sent may be written, even if this fiber was cancelled while it waited.
             let outcomes = self
                 .send_parts(&rows, parts, deadline)
                 .map_err(|error| Failure::NoAnswer(Error { code: Code::Unknown, ..error }))?;
             let (again, last) = sort_out(outcomes, &mut failures);
-            left = again;
+            remaining = again;
             last.map_or(Ok(()), Err)
         });
-        // Others of the request may be written: why these are not is theirs alone.
+        // Other rows of the request may be written, so the error applies to the remaining rows only.
         if let Err(error) = written {
-            failures.extend(left.into_iter().map(|position| RowFailure { position, error: error.clone() }));
+            failures.extend(remaining.into_iter().map(|position| RowFailure { position, error: error.clone() }));
         }
         if let Ok(route) = self.snapshot().table_by_id(rows.layout.table.id) {
             failures
@@ -90,8 +91,8 @@ impl Router {
         failures
     }
 
-    /// The rows that are left, by the replicaset that owns them now.
-    fn parts(&self, rows: &mut Rc<Rows>, left: &[usize]) -> Result<Vec<Part>> {
+    /// Groups the remaining rows by the replicaset that owns them now.
+    fn parts(&self, rows: &mut Rc<Rows>, remaining: &[usize]) -> Result<Vec<Part>> {
         let mut parts: HashMap<*const Target, Part> = HashMap::new();
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(rows.layout.table.id)?;
@@ -99,11 +100,11 @@ impl Router {
         if route.has_switched_since(&rows.layout.table) {
             *rows = rows.rebucketed(route)?.into();
         }
-        for &position in left {
+        for &position in remaining {
             let bucket = rows.places[position].1;
             let target = route.target(bucket);
-            let target =
-                target.ok_or_else(|| Error::internal(format!("bucket {bucket} is not one of the table's tier")))?;
+            let target = target
+                .ok_or_else(|| Error::internal(format!("bucket {bucket} does not belong to the table's tier")))?;
             parts.entry(Rc::as_ptr(target)).or_insert_with(|| (Rc::clone(target), Vec::new())).1.push(position);
         }
         Ok(parts.into_values().collect())
@@ -120,7 +121,7 @@ impl Router {
         side_by_side::run("pico_scatter", TARGETS_MAX, parts.into_iter().map(task).collect())
     }
 
-    /// Finds rows on all replicasets that may have some, or counts them; those of a global table are here.
+    /// Selects or counts rows on all replicasets that may have some. A global table is read locally.
     ///
     /// Errors: those of the storages; `Timeout`.
     pub fn select(
@@ -162,7 +163,8 @@ impl Router {
     }
 }
 
-/// The replicasets to ask for rows, and for which buckets: the owner of a bucket, those of a tier, or all.
+/// Returns the replicasets to query, each with its buckets: the owner of one bucket, the replicasets of one tier, or
+/// all.
 fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<Target>, Vec<BucketRange>)>> {
     if let Some(bucket) = selection.single_bucket(&route.writer())?
         && let Some(target) = route.target(bucket)
@@ -204,27 +206,28 @@ fn send_part(
     Ok(in_request(failures, rows.mode, positions))
 }
 
-/// The failures of one part with their positions in the request, and the rows that fell with them.
+/// Maps one replicaset's failures to positions in the request, and adds the rows that were skipped or rolled back
+/// because of them.
 fn in_request(failures: Vec<wire::Failure>, mode: Mode, positions: &[usize]) -> Vec<wire::Failure> {
-    let fallen = match (mode, failures.first()) {
+    let skipped = match (mode, failures.first()) {
         (Mode::Each, _) | (_, None) => 0..0,
         (Mode::Stop, Some(first)) => first.position + 1..positions.len(),
         (Mode::Atomic, Some(_)) => 0..positions.len(),
     };
-    let why = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no failure"));
-    let is_passing =
-        matches!(crud::retry::next(Failure::Refused(why.clone(), 0), true), crud::retry::Next::Wait { .. });
-    let because = if is_passing { why } else { Error::new(Code::Cancelled, "not written, because another row failed") };
+    let cause = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no failure"));
+    let is_transient =
+        matches!(crud::retry::next(Failure::Refused(cause.clone(), 0), true), crud::retry::Next::Wait { .. });
+    let skip_error =
+        if is_transient { cause } else { Error::new(Code::Cancelled, "not written, because another row failed") };
     let first = failures.first().map(|first| first.position);
-    let fallen =
-        fallen.filter(|at| Some(*at) != first).map(|position| wire::Failure { position, error: because.clone() });
-    let all = failures.into_iter().chain(fallen);
+    let skipped =
+        skipped.filter(|at| Some(*at) != first).map(|position| wire::Failure { position, error: skip_error.clone() });
+    let all = failures.into_iter().chain(skipped);
     all.filter_map(|failure| positions.get(failure.position).map(|&position| wire::Failure { position, ..failure }))
         .collect()
 }
 
-/// Tells the rows that failed for good, which are added to `failures`, from those to send again; returns the latter and
-/// why.
+/// Adds permanently failed rows to `failures`. Returns the rows to retry and their last failure.
 fn sort_out(outcomes: Vec<PartOutcome>, failures: &mut Vec<RowFailure>) -> (Vec<usize>, Option<Failure>) {
     let (mut again, mut last) = (Vec::new(), None);
     let mut fail = |positions: Vec<usize>, failure: Failure| match crud::retry::next(failure.clone(), true) {
@@ -280,7 +283,7 @@ fn select_at(
 }
 
 fn read_found(answer: &[u8], count_only: bool) -> Result<Found> {
-    let broken = |_| Error::new(Code::Internal, "another instance sent rows that can not be read");
+    let broken = |_| Error::new(Code::Internal, "another instance sent rows that cannot be read");
     let mut reader = Reader::new(answer);
     if count_only {
         return Ok(Found { count: reader.uint().map_err(broken)?, ..Found::default() });

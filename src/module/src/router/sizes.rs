@@ -1,4 +1,4 @@
-//! Writes that are too large for a master, refused before any replicaset has its part of them.
+//! Rejects a write that is too large for one of its masters before any replicaset receives its part.
 
 use super::scatter::Rows;
 use super::{Master, Router, TableRoute, Target};
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 impl Router {
-    /// Whether the masters take these rows.
+    /// Checks that these rows fit the size limit of each master.
     ///
     /// Errors: as `check_sizes`.
     pub fn check_rows(&self, route: &TableRoute, rows: &Rows, deadline: Deadline) -> Result<()> {
@@ -17,16 +17,16 @@ impl Router {
         self.check_sizes(route.layout.table.id, sizes, deadline)
     }
 
-    /// Whether the masters take a write of these buckets, each with its bytes.
+    /// Checks that a write, given as buckets with their byte counts, fits the size limit of each master.
     ///
-    /// Errors: `LimitExceeded`; `SchemaChanged` when the table is gone.
+    /// Errors: `LimitExceeded`; `SchemaChanged` when the table was dropped.
     pub fn check_sizes(
         &self,
         table: TableId,
         changes: impl Iterator<Item = (BucketId, usize)> + Clone,
         deadline: Deadline,
     ) -> Result<()> {
-        // Every master takes that much.
+        // Every master accepts at least this much.
         if changes.clone().map(|(_, bytes)| bytes).sum::<usize>() <= ARGS_BYTES_MAX {
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl Router {
             let Some(Master::At(peer)) = &target.master else { continue };
             match peer.check_size(bytes, deadline) {
                 Err(failure) if failure.error.code == Code::LimitExceeded => return Err(failure.error),
-                // One that can not be reached is the write's to wait for.
+                // The write itself waits for an unreachable master.
                 _ => {}
             }
         }

@@ -1,10 +1,10 @@
-//! An instance that is about to end tells the others, which send it no further request. Otherwise a request could be on
-//! its way when the process ends, and its sender could not know whether it ran.
+//! An instance that is about to stop notifies the others, which then send it no more requests. Otherwise a request
+//! could be in flight when the process exits, and its sender could not know whether it ran.
 //!
 //! ```text
 //! i1 to i2   stopping(i1, incarnation); from now on i2 waits for another master or holder
-//! i2 to i1   the same call, behind all earlier requests on that connection
-//! i2 to i1   the answer to the first call: all requests of i2 have arrived at i1
+//! i2 to i1   the same call, after all earlier requests on that connection
+//! i2 to i1   the response to the first call: all requests of i2 have arrived at i1
 //! ```
 
 use crate::host::side_by_side::{self, Task};
@@ -30,12 +30,12 @@ thread_local! {
     static STOPPING: RefCell<Vec<Stopping>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Errors: `NotReady` when the process at the other end has said that it stops.
+/// Errors: `NotReady` when the peer has announced that it is stopping.
 pub fn check(peer: &InstancePeer) -> Result<()> {
     STOPPING.with_borrow_mut(|all| {
         let Some(at) = all.iter().position(|one| one.uuid == peer.uuid()) else { return Ok(()) };
         let Stopping { name, incarnation, .. } = &all[at];
-        // Once it is offline, or has restarted, the catalog says all there is to know.
+        // Once the peer is offline or has restarted, the catalog has its state and this entry is obsolete.
         if node::get()?.state().topology.is_alive(name, *incarnation) {
             return Err(Error::new(Code::NotReady, format!("instance {name} is stopping")));
         }
@@ -44,28 +44,28 @@ pub fn check(peer: &InstancePeer) -> Result<()> {
     })
 }
 
-/// Tells all online instances that this one stops; returns those that have answered.
+/// Notifies all online instances that this one is stopping. Returns those that responded.
 pub fn announce(node: &'static Node, deadline: Deadline) -> Vec<InstanceName> {
     let state = node.state();
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != node.me.name);
     tell(node, others.map(|other| other.name.clone()).collect(), deadline)
 }
 
-/// Waits until these instances have the answers that this one has given so far: the exchange is repeated behind them.
-pub fn flush(node: &'static Node, told: Vec<InstanceName>, deadline: Deadline) {
-    tell(node, told, deadline);
+/// Waits until these instances have received all responses sent so far, by repeating the exchange after them.
+pub fn flush(node: &'static Node, notified: Vec<InstanceName>, deadline: Deadline) {
+    tell(node, notified, deadline);
 }
 
 fn tell(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> Vec<InstanceName> {
-    let tell_one = |name: InstanceName| -> Task<Option<InstanceName>> {
+    let notify_one = |name: InstanceName| -> Task<Option<InstanceName>> {
         Box::new(move || {
             let args = encode(&(&node.me.name, node.facts.incarnation.get())).ok()?;
-            // An older build lacks the function, and is only refused.
+            // An older build lacks this endpoint; its requests are simply rejected.
             node.ask(&name, DOOR, &args, deadline).ok().map(|()| name)
         })
     };
-    let told = side_by_side::run("pico_stopping", FIBERS_MAX, names.into_iter().map(tell_one).collect());
-    told.into_iter().flatten().flatten().collect()
+    let notified = side_by_side::run("pico_stopping", FIBERS_MAX, names.into_iter().map(notify_one).collect());
+    notified.into_iter().flatten().flatten().collect()
 }
 
 /// `picodata.peer.stopping(name, incarnation)`
@@ -80,7 +80,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         all.retain(|one| one.name != name);
         all.push(Stopping { uuid, name: name.clone(), incarnation });
     });
-    // Operations of this turn leave as a batch at its end.
+    // Yield, so that the operations batched in this event loop turn are sent first.
     fiber::sleep_zero();
     node.ask(&name, DOOR, &args, Deadline::after_ms(ECHO_MS))
 }

@@ -1,4 +1,4 @@
-//! From a task as a user asks for it to its row: the handler's policy, and where the key lies.
+//! Turns a user's task submission into a task row: applies the handler's policy and locates the task's key.
 
 use super::Router;
 use crate::host::{Deadline, clock, context, random};
@@ -36,13 +36,16 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s Policy> {
 }
 
 impl Router {
-    /// Where the key of a submission lies, if it has one. Errors: `NoSuchTable`, `Argument`, those of a key.
+    /// Locates the key of a submission, if it has one. Errors: `NoSuchTable`, `Argument`, errors for an invalid key.
     pub fn home_of(&self, submission: &Submission) -> Result<Option<Home>> {
         let Some((table, key)) = &submission.place else { return Ok(None) };
         let snapshot = self.snapshot();
         let route = snapshot.table(table)?;
         if route.tier.is_none() {
-            let error = Error::new(Code::Argument, format!("table \"{table}\" is global: its keys live everywhere"));
+            let error = Error::new(
+                Code::Argument,
+                format!("table \"{table}\" is global: its keys do not belong to one replicaset"),
+            );
             return Err(error.with_hint("name a sharded table, or none"));
         }
         let (hash, whole) = route.writer().hashes_of_key(key)?;
@@ -55,41 +58,41 @@ impl Router {
         self.home_of(&schedule.submission).map(|home| schedule.cursor(name, home))
     }
 
-    /// The row for the MessagePack options of `submit`. Does not yield.
+    /// Builds the task row from the MessagePack options of `submit`. Does not yield.
     ///
     /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
-    pub fn task_of(&self, options: &[u8], by: RoleId) -> Result<Task> {
+    pub fn task_of(&self, options: &[u8], caller: RoleId) -> Result<Task> {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
         let (policy, home) = (policy_of(&state, &submission.task)?, self.home_of(&submission)?);
-        state.judge_execute(by, &submission.task)?;
+        state.judge_execute(caller, &submission.task)?;
         // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.
-        let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(by);
+        let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(caller);
         Ok(submission.into_task(policy, home, owner, clock::wall_us(), [random::number(), random::number()]))
     }
 
-    /// Runs a transaction of SQL that submits tasks; returns the array of its operations' answers, and the tasks' ids.
+    /// Runs an SQL transaction that submits tasks. Returns the array of its operations' results, and the task ids.
     ///
     /// Errors: as `task_of` and `transaction`.
     pub fn submit(
         &self,
         operations: &[Operation],
         tasks: &[Vec<u8>],
-        by: RoleId,
+        caller: RoleId,
         deadline: Deadline,
     ) -> Result<(Vec<u8>, Vec<String>)> {
-        let follow_ups: Vec<Task> = tasks.iter().map(|options| self.task_of(options, by)).collect::<Result<_>>()?;
+        let follow_ups: Vec<Task> = tasks.iter().map(|options| self.task_of(options, caller)).collect::<Result<_>>()?;
         let ids = follow_ups.iter().map(|task| task.id().to_string()).collect();
         self.make_task_table(deadline)?;
         let at = match (operations.iter().find(|operation| !operation.table.is_global()), &follow_ups[..]) {
-            // By itself it is no follow-up: a full queue or a key that is taken is an error.
+            // A single submission is not a follow-up: a full queue or a duplicate key is an error.
             (None, [task]) if operations.is_empty() => {
-                return self.ask(by, &Request::Submit(Box::new(task.clone())), deadline).map(|_| (vec![0x90], ids));
+                return self.ask(caller, &Request::Submit(Box::new(task.clone())), deadline).map(|_| (vec![0x90], ids));
             }
             (None, tasks) => tasks.first().map_or(Id::MIN, Task::id),
             (Some(first), _) => self.only_target(operations).map(|_| Id::in_bucket(first.bucket, 0))?,
         };
         let operation = super::transaction::joined(operations).into();
-        let answer = self.ask(by, &Request::Transact { at, operation, follow_ups }, deadline)?;
+        let answer = self.ask(caller, &Request::Transact { at, operation, follow_ups }, deadline)?;
         match wire::read_answer(&mut Reader::new(&answer))? {
             wire::Answer::Done(done) => Ok((done.first.unwrap_or(&[0x90]).to_vec(), ids)),
             wire::Answer::Refused(error, _) => Err(error),

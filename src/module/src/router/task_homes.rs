@@ -1,4 +1,5 @@
-//! In which tier a task lives. Its key says so; its id only names a bucket within each tier, so it is looked for.
+//! Finds the tier that stores a task. The task's key determines the tier, but its id names only a bucket within each
+//! tier, so a request by id searches the tiers.
 
 use super::tasks::send_to;
 use super::{Master, Router, Snapshot, Target};
@@ -18,7 +19,8 @@ fn no_such_task(id: Id) -> Error {
 }
 
 impl Snapshot {
-    /// The tier for tasks with this table and key, or with none. None when the table is gone: they stay where they are.
+    /// Returns the tier for tasks with this table and key, or without a key. None when the table was dropped: such
+    /// tasks stay where they are.
     pub fn tier_of_tasks(&self, place: Option<(TableId, &[u8])>) -> Option<&TierBuckets> {
         let tasks = self.tasks.as_ref()?;
         let Some((table, key)) = place.filter(|_| tasks.tiers.len() > 1) else {
@@ -40,7 +42,8 @@ impl Snapshot {
         tier.and_then(|tier| self.target(sharding::bucket_in(tier, id.home as u64))).map_err(Failure::NotSent)
     }
 
-    /// Whether a transaction has sharded rows. Errors: `SchemaChanged` when they have changed their tier since it was made.
+    /// Whether a transaction touches sharded rows. Errors: `SchemaChanged` when they have changed tier since it was
+    /// built.
     fn has_rows(&self, transaction: &[u8]) -> Result<bool> {
         let mut operations = Op::read(&mut Reader::new(transaction))?.payload;
         (0..operations.array_len()?).try_fold(false, |has_rows, _| {
@@ -54,10 +57,15 @@ impl Snapshot {
 }
 
 impl Router {
-    /// Makes one attempt at a request.
-    pub(super) fn send_to_home(&self, by: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>, Failure> {
+    /// Sends a request to the replicaset that stores its task, without retries.
+    pub(super) fn send_to_home(
+        &self,
+        caller: RoleId,
+        request: &Request,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, Failure> {
         let (snapshot, id) = (self.snapshot(), request.id());
-        let send = |target: &Rc<Target>| send_to(target, by, request, deadline);
+        let send = |target: &Rc<Target>| send_to(target, caller, request, deadline);
         let target = match request {
             Request::Submit(task) | Request::Deliver { outgoing: task, .. } => match snapshot.tier_of_task(task) {
                 None => self
@@ -71,7 +79,7 @@ impl Router {
                 let tier = follow_ups.first().and_then(|task| snapshot.tier_of_task(task));
                 snapshot.master_in(tier.or(snapshot.tier_of_tasks(None)), id)?
             }
-            // Their ids are made by `Id::in_bucket`.
+            // The ids of these requests come from `Id::in_bucket`.
             Request::Transact { .. } | Request::Once { .. } | Request::Unclaim { .. } => {
                 snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(Failure::NotSent)?
             }
@@ -89,7 +97,7 @@ impl Router {
         }
     }
 
-    /// Asks the owner of the task's bucket in one tier after the other, until one knows the task.
+    /// Queries the owner of the task's bucket in each tier in turn, until one has the task.
     pub fn search<T>(
         &self,
         id: Id,
@@ -98,36 +106,36 @@ impl Router {
     ) -> Result<T, Failure> {
         let (snapshot, node) = (self.snapshot(), node::get().map_err(Failure::NotSent)?);
         let tiers = snapshot.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
-        let (mut absence, mut doubt) = (Failure::Refused(no_such_task(id), 0), None);
+        let (mut not_found, mut inconclusive) = (Failure::Refused(no_such_task(id), 0), None);
         let mut targets =
             tiers.iter().map(|tier| snapshot.master_in(Some(&tier.buckets), id)).collect::<Result<Vec<_>, _>>()?;
-        // What is here waits for no other tier.
+        // Try the local master first, so that a local task does not wait for another tier.
         targets.sort_by_key(|target| !matches!(target.master, Some(Master::Here)));
         for target in &targets {
             match ask(target) {
-                // A master without the task calls its token stale too.
+                // A master that does not have the task also reports a stale token.
                 Err(stale @ Failure::Refused(Error { code: Code::StaleToken, .. }, _))
                     if tiers.len() == 1 || find_at(target, id, deadline).is_ok() =>
                 {
                     return Err(stale);
                 }
                 Err(failure @ Failure::Refused(Error { code: Code::NoSuchTask | Code::StaleToken, .. }, _)) => {
-                    absence = failure
+                    not_found = failure
                 }
                 Err(failure @ (Failure::Refused(..) | Failure::NotSent(_))) => {
-                    doubt = doubt.filter(is_final).or(Some(failure))
+                    inconclusive = inconclusive.filter(is_final).or(Some(failure))
                 }
                 answer => return answer,
             }
         }
-        if doubt.is_none() && tiers.len() > 1 {
-            // It may have gone from a tier that was asked later to one that was asked earlier.
+        if inconclusive.is_none() && tiers.len() > 1 {
+            // The task may have moved from a tier that was queried later to one that was queried earlier.
             node.catch_up(deadline).map_err(Failure::NotSent)?;
             let has_moved = self.snapshot().switched != snapshot.switched;
-            doubt =
+            inconclusive =
                 has_moved.then(|| Failure::Refused(Error::new(Code::WrongBucket, "tasks have changed their tier"), 0));
         }
-        Err(doubt.unwrap_or(absence))
+        Err(inconclusive.unwrap_or(not_found))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Requests about tasks on their way to the masters of their buckets. What one loop turn has for a master travels in
-//! parcels, each of which is one call and one transaction there.
+//! Sends task requests to the masters of their buckets. The requests for one master in one event loop turn are grouped
+//! into batches; each batch is one RPC and one transaction.
 
 use super::execute::master_of;
 use super::{Master, Router, TableRoute, Target, peer};
@@ -16,16 +16,16 @@ use std::rc::Rc;
 use tasks::request::Request;
 use wire::message::decode;
 
-/// Takes pairs of who asks and a `Request`; returns `Answers`.
+/// Takes pairs of a caller and a `Request`; returns `Responses`.
 pub const DOOR: &str = "picodata.peer.tasks";
 pub type Answers = Vec<Result<ByteBuf>>;
 
-/// Few enough that the log and the replicas work on one parcel while the master runs the next.
+/// Small enough that the WAL and the replicas process one batch while the master runs the next.
 const PARCEL_REQUESTS_MAX: usize = 64;
 const FIBERS_MAX: usize = 256;
 const PARCEL_BYTES_MAX: usize = 1 << 20;
 
-/// Requests that leave together.
+/// Requests that are sent in one RPC.
 struct Parcel {
     target: Rc<Target>,
     requests: RefCell<Vec<u8>>,
@@ -36,21 +36,21 @@ struct Parcel {
 }
 
 thread_local! {
-    /// Those that have not left yet.
+    /// Batches that have not been sent yet.
     static OPEN: RefCell<Vec<Rc<Parcel>>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Parcel {
     fn open(target: &Rc<Target>, deadline: Deadline) -> Result<Rc<Parcel>> {
-        let has_room = |parcel: &&Rc<Parcel>| {
-            Rc::ptr_eq(&parcel.target, target)
-                && parcel.count.get() < PARCEL_REQUESTS_MAX
-                && parcel.requests.borrow().len() < PARCEL_BYTES_MAX
+        let has_room = |batch: &&Rc<Parcel>| {
+            Rc::ptr_eq(&batch.target, target)
+                && batch.count.get() < PARCEL_REQUESTS_MAX
+                && batch.requests.borrow().len() < PARCEL_BYTES_MAX
         };
-        if let Some(parcel) = OPEN.with_borrow(|open| open.iter().find(has_room).cloned()) {
-            return Ok(parcel);
+        if let Some(batch) = OPEN.with_borrow(|open| open.iter().find(has_room).cloned()) {
+            return Ok(batch);
         }
-        let parcel = Rc::new(Parcel {
+        let batch = Rc::new(Parcel {
             target: Rc::clone(target),
             requests: RefCell::default(),
             count: Cell::new(0),
@@ -58,15 +58,15 @@ impl Parcel {
             answers: RefCell::default(),
             answered: Event::new()?,
         });
-        let leaving = Rc::clone(&parcel);
+        let to_send = Rc::clone(&batch);
         let ahead = OPEN.with_borrow(|open| open.iter().filter(|other| Rc::ptr_eq(&other.target, target)).count());
-        // It runs after the fibers that are ready now, and a turn after the parcel before it.
+        // The fiber runs after those that are ready now, and one loop turn after the previous batch.
         fiber::spawn("pico_parcel", move || {
             (0..ahead).for_each(|_| fiber::sleep_zero());
-            leaving.leave();
+            to_send.leave();
         })?;
-        OPEN.with_borrow_mut(|open| open.push(Rc::clone(&parcel)));
-        Ok(parcel)
+        OPEN.with_borrow_mut(|open| open.push(Rc::clone(&batch)));
+        Ok(batch)
     }
 
     fn leave(self: Rc<Self>) {
@@ -84,7 +84,7 @@ impl Parcel {
             Ok(Some(Ok(answer))) => Ok(std::mem::take(answer).into_vec()),
             Ok(Some(Err(error))) if error.code == Code::Unknown => Err(Failure::NoAnswer(error.clone())),
             Ok(Some(Err(error))) => Err(Failure::Refused(error.clone(), 0)),
-            Ok(None) => Err(Failure::NoAnswer(Error::internal("a request about a task was not answered"))),
+            Ok(None) => Err(Failure::NoAnswer(Error::internal("a task request got no response"))),
             Err(failure) => Err(failure.clone()),
         })
     }
@@ -102,24 +102,24 @@ pub fn call_master(target: &Target, name: &str, args: &[u8], deadline: Deadline)
 }
 
 /// Sends a request to one replicaset, once.
-pub fn send_to(target: &Rc<Target>, by: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>, Failure> {
-    let parcel = Parcel::open(target, deadline).map_err(Failure::NotSent)?;
-    let written = rmp_serde::encode::write(&mut *parcel.requests.borrow_mut(), &(by, request));
-    written.map_err(|error| Failure::NotSent(Error::internal(format!("a request about a task: {error}"))))?;
-    let at = parcel.count.replace(parcel.count.get() + 1);
-    if deadline > parcel.deadline.get() {
-        parcel.deadline.set(deadline);
+pub fn send_to(target: &Rc<Target>, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>, Failure> {
+    let batch = Parcel::open(target, deadline).map_err(Failure::NotSent)?;
+    let written = rmp_serde::encode::write(&mut *batch.requests.borrow_mut(), &(caller, request));
+    written.map_err(|error| Failure::NotSent(Error::internal(format!("cannot encode a task request: {error}"))))?;
+    let at = batch.count.replace(batch.count.get() + 1);
+    if deadline > batch.deadline.get() {
+        batch.deadline.set(deadline);
     }
-    parcel.answered.wait_until(deadline, "the task's master", || parcel.take_answer(at)).map_err(Failure::NoAnswer)?
+    batch.answered.wait_until(deadline, "the task's master", || batch.take_answer(at)).map_err(Failure::NoAnswer)?
 }
 
 impl Router {
-    /// The table of tasks; None until something has needed it.
+    /// The task table; None until its first use.
     pub fn task_table(&self) -> Option<Rc<TableRoute>> {
         self.snapshot.borrow().tasks.clone()
     }
 
-    /// Makes the table of tasks if it is not there. Errors: those of a schema change.
+    /// Creates the task table if it does not exist. Errors: those of a schema change.
     pub fn make_task_table(&self, deadline: Deadline) -> Result<()> {
         if self.task_table().is_some() {
             return Ok(());
@@ -134,13 +134,13 @@ impl Router {
         }
     }
 
-    /// Has a request carried out where its bucket lives.
+    /// Runs a task request on the master that owns its bucket.
     ///
-    /// Errors: the request's; `Timeout` when nothing was done; `Unknown` when that is not known.
-    pub fn ask(&self, by: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
+    /// Errors: those of the request; `Timeout` when nothing was done; `Unknown` when the outcome is unknown.
+    pub fn ask(&self, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
         let mut may_have_written = false;
         let result = self.patiently(deadline, !request.is_repeatable(), || {
-            let answer = self.send_to_home(by, request, deadline);
+            let answer = self.send_to_home(caller, request, deadline);
             may_have_written |= matches!(answer, Err(Failure::NoAnswer(_)))
                 && !matches!(request, Request::Get(_) | Request::ScheduleStatus(_));
             answer
@@ -155,7 +155,7 @@ impl Router {
         })
     }
 
-    /// The same for many requests at once, as the cluster's own.
+    /// Runs many task requests concurrently, as `admin`.
     pub fn ask_all(&'static self, requests: Vec<Request>, deadline: Deadline) -> Result<Vec<Result<Vec<u8>>>> {
         let ask =
             |request: Request| -> Task<_> { Box::new(move || self.ask(model::access::ADMIN, &request, deadline)) };

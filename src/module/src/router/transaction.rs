@@ -1,4 +1,4 @@
-//! Transactions of SQL: operations on keys of one replicaset, as one operation for its master.
+//! SQL transactions: sends operations on keys of one replicaset to its master as a single operation.
 
 use super::execute::operate_at;
 use super::{Router, TableRoute, Target};
@@ -10,7 +10,7 @@ use model::{BucketId, Code, Engine, Error, Result};
 use sql::cluster::Operation;
 use std::rc::Rc;
 
-/// The operations as one.
+/// Encodes the operations as one transaction operation.
 pub(super) fn joined(operations: &[Operation]) -> Vec<u8> {
     let mut operation = Vec::with_capacity(operations.iter().map(|op| op.bytes.len()).sum::<usize>() + 32);
     wire::write_transaction_head(&mut operation, operations.len());
@@ -48,7 +48,7 @@ pub fn read_together(
     Some(tuples)
 }
 
-/// The first object of the next answer, if it has one; None for a refusal.
+/// Reads the next response and returns its first object, if it has one; None for an error response.
 fn first_of<'a>(answers: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
     match wire::read_answer(answers).ok()? {
         Answer::Done(done) => Some(done.first),
@@ -61,7 +61,7 @@ impl Router {
     /// none. Returns an array with the result of each.
     ///
     /// Errors: `InvalidStatement` when the buckets are of several replicasets, `Unsupported` for vinyl,
-    /// `SchemaChanged`; what an operation was refused with; `Unknown` when no answer came.
+    /// `SchemaChanged`; the error of an operation; `Unknown` when no response came.
     pub fn transaction(&'static self, operations: Vec<Operation>, deadline: Deadline) -> Result<Vec<u8>> {
         let operation = joined(&operations);
         let durability = operations.iter().map(|op| op.table.durability).max().unwrap_or_default();
@@ -91,7 +91,8 @@ impl Router {
                 ));
             }
             if op.table.engine == Engine::Vinyl {
-                let message = format!("table \"{}\" is on vinyl, which has no part in transactions yet", op.table.name);
+                let message =
+                    format!("table \"{}\" is on vinyl, which does not support transactions yet", op.table.name);
                 return Err(Error::new(Code::Unsupported, message));
             }
             if route.tier.is_none() {
@@ -103,7 +104,7 @@ impl Router {
                 Some((known, _)) if known.replicaset == target.replicaset => {}
                 Some((known, table)) => {
                     let message = format!(
-                        "the transaction's keys lie on several replicasets: one of table \"{table}\" on {}, one of \"{}\" on {}",
+                        "the transaction's keys are on several replicasets: one of table \"{table}\" on {}, one of \"{}\" on {}",
                         known.replicaset, op.table.name, target.replicaset
                     );
                     return Err(Error::new(Code::InvalidStatement, message).with_hint(
@@ -112,9 +113,8 @@ impl Router {
                 }
             }
         }
-        let (target, _) = only.ok_or_else(|| {
-            Error::new(Code::Unsupported, "a transaction on global tables alone: each of their statements is one")
-        })?;
+        let (target, _) =
+            only.ok_or_else(|| Error::new(Code::Unsupported, "a transaction on global tables alone is not supported"))?;
         Ok(target)
     }
 }

@@ -1,4 +1,5 @@
-//! What a pending schema change needs before it can be committed. A master does it; a replica waits to see it.
+//! Prepares a pending schema change for commit: checks rows and builds spaces and indexes. A master does the work; a
+//! replica waits for it to arrive by replication.
 
 use super::{reconciler, rows};
 use crate::host::{Deadline, failpoint, space};
@@ -8,10 +9,10 @@ use crate::storage::{self, spaces};
 use catalog::{PendingChange, RowWork, TableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableState};
 
-/// Returns when this instance has its part of the change.
+/// Returns when this instance has completed its part of the change.
 ///
-/// Errors: what rows and Tarantool say, such as `DuplicateKey` under a new unique index; retryable ones are worth asking
-/// again.
+/// Errors: violations by existing rows, such as `DuplicateKey` for a new unique index; any Tarantool error. The caller
+/// may repeat the call after a retryable error.
 pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
     let all = node.state().schema.work();
     if all.is_empty() {
@@ -29,12 +30,12 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         reconciler::await_members(node, pending.index, deadline)?;
     }
     node.schema_work.run(deadline, || {
-        // The leader asks again while long work goes on.
+        // The leader repeats its request during long work.
         if node.facts.schema.borrow().as_ref() == Some(&(pending.id, None)) {
             return Ok(());
         }
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
-        // Whoever takes over has the rows as the commit wants them.
+        // A new master must have the rows in the form that the commit requires.
         if all.iter().any(|work| work.rows == RowWork::Backfill) || pending.change.parts().iter().any(makes_durable) {
             acks::await_in_sync().map_err(|error| Error { code: Code::NotReady, ..error })?;
         }
@@ -42,7 +43,7 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
     })
 }
 
-/// Rows come first: to a replica the space's new format says that they are done.
+/// Rows are prepared first, because a replica treats the space's new format as the sign that they are done.
 fn build_table(node: &Node, pending: &PendingChange, work: &TableWork) -> Result<()> {
     rows::check_pending(node, pending.id)?;
     let (state, table) = (node.state(), &work.table);

@@ -1,4 +1,5 @@
-//! Rows of global tables as Raft's state machine writes them: inside its transactions, on every instance alike.
+//! Gives Raft's state machine access to the rows of global tables. It writes them inside its own transactions,
+//! identically on every instance.
 
 use crate::host::Tuple;
 use crate::node::raft::Rows;

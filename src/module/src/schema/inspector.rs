@@ -1,5 +1,5 @@
-//! Compares what is really in Tarantool with the catalog whenever either has changed: spaces, formats, indexes, log-ins
-//! and their grants. `picodata.status()` shows what was found, and a master mends what holds no rows.
+//! Compares Tarantool's spaces, formats, indexes, users and grants with the catalog whenever either changes.
+//! `picodata.status()` shows the differences, and a master repairs all of them except lost rows.
 
 use super::reconciler::{self, SLICE_TABLES};
 use crate::access::logins;
@@ -14,17 +14,17 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Changes come in bursts, which are inspected once.
+/// The delay that lets one inspection cover a burst of changes.
 const GATHER_S: f64 = 0.1;
-/// How soon differences are looked at again: at first, and when they stay.
+/// The first and the maximum pause before differences are checked again.
 const AGAIN_FIRST_MS: u64 = 300;
 const AGAIN_MAX_MS: u64 = 30_000;
-/// Differences that are told: they travel with every report.
+/// Maximum number of reported differences: they are sent with every report.
 const TOLD_MAX: usize = 10;
 
 thread_local! {
     static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
-    /// The version of the catalog that an inspection was last asked for.
+    /// The catalog version for which an inspection was last requested.
     static ASKED: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -37,7 +37,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         while !fiber::is_cancelled() {
             due.wait();
             fiber::sleep(GATHER_S);
-            let outcome = round(node, &mut last).inspect_err(|error| log::warn!("schema: not mended: {error}"));
+            let outcome = round(node, &mut last).inspect_err(|error| log::warn!("schema: not repaired: {error}"));
             if outcome == Ok(true) {
                 pause_ms = AGAIN_FIRST_MS;
             } else {
@@ -49,14 +49,14 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed.
+/// Schedules an inspection if the schema or the logins changed in the catalog.
 pub fn on_change(state: &State) {
     if ASKED.replace(version(state)) != version(state) {
         wake();
     }
 }
 
-/// What Tarantool calls from its triggers on the spaces of its own schema.
+/// Called by Tarantool's triggers on its system spaces.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -77,14 +77,14 @@ fn version(state: &State) -> u64 {
     state.schema.version.max(state.access.logins_version)
 }
 
-/// Inspects, tells and mends. Returns whether there is nothing to do until something changes.
+/// Inspects, reports and repairs. Returns whether there is nothing to do until the next change.
 fn round(node: &Node, last: &mut Option<Inspection>) -> Result<bool> {
     let state = node.state();
     let mut findings = Findings::of(node, &state)?;
     if state.schema.pending.is_some() || version(&node.state()) != version(&state) {
         return Ok(true);
     }
-    let can_mend = findings.differs.len() > findings.lost;
+    let can_repair = findings.differs.len() > findings.lost;
     findings.differs.truncate(TOLD_MAX);
     let found = Inspection {
         version: version(&state),
@@ -92,19 +92,19 @@ fn round(node: &Node, last: &mut Option<Inspection>) -> Result<bool> {
         differs: findings.differs,
         users_by_hand: logins::made_by_hand()?,
     };
-    // What differs once may be on its way here.
-    let is_certain = last.replace(found.clone()).as_ref() == Some(&found) || !can_mend;
+    // A difference seen only once may be a change that is still being replicated.
+    let is_certain = last.replace(found.clone()).as_ref() == Some(&found) || !can_repair;
     if !is_certain {
         return Ok(false);
     }
     if node.facts.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
         found.differs.iter().for_each(|what| log::warn!("schema: {what}"));
     }
-    if can_mend && node.master_term().is_some() && !space::is_read_only() {
-        log::info!("schema: mending what differs from the catalog");
+    if can_repair && node.master_term().is_some() && !space::is_read_only() {
+        log::info!("schema: repairing differences from the catalog");
         reconciler::mend(node).and(logins::mend(node))?;
     }
-    Ok(!can_mend)
+    Ok(!can_repair)
 }
 
 #[derive(Default)]
@@ -133,7 +133,7 @@ impl Findings {
                 fiber::sleep_zero();
             }
         }
-        // A body is compiled when it is called, and kept under this version.
+        // A routine's body is compiled on first call and cached under this version.
         for routine in state.schema.routines.values() {
             findings.digest.update(routine.name.as_bytes());
             findings.digest.update(&routine.version.to_be_bytes());

@@ -1,4 +1,4 @@
-//! The tables here are what the catalog says: spaces and indexes, and the rows of global tables.
+//! Keeps this instance's spaces, indexes and global table rows consistent with the catalog.
 
 pub mod build;
 pub mod global_rows;

@@ -1,8 +1,8 @@
-//! Spaces and indexes follow the catalog: what a finished change took away goes, and an instance that was away catches
-//! up.
+//! Brings spaces and indexes in line with the catalog: drops those that a finished change removed, and lets an instance
+//! catch up after downtime.
 //!
-//! A master does the work in Tarantool's own schema; a replica receives it. What is to be done is found by comparing,
-//! never remembered: a master that dies in the middle, or whose disk is full, leaves it to the next attempt.
+//! A master changes Tarantool's schema, and replicas receive the changes by replication. The work is always derived by
+//! comparison and never stored, so after a crash or a full disk the next attempt simply continues it.
 
 use crate::host::{Deadline, Due, failpoint, fiber, space};
 use crate::local::box_cfg;
@@ -19,9 +19,9 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt::Display;
 
-/// How soon work that failed is tried again.
+/// The pause before failed work is retried.
 const RETRY_MS: u64 = 200;
-/// How long members that are behind may keep an index of a global table.
+/// How long lagging members may delay dropping an index of a global table.
 const MEMBERS_TIMEOUT_MS: u64 = 1_000;
 /// Tables that are compared with their spaces in one turn of the loop.
 pub(super) const SLICE_TABLES: usize = 100;
@@ -30,7 +30,7 @@ thread_local! {
     static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
 }
 
-/// Starts the fiber that takes away what finished changes left over.
+/// Starts the fiber that reconciles the schema after catalog changes.
 pub fn start(node: &'static Node) -> Result<()> {
     let due: &'static Due = Box::leak(Box::new(Due::new()?));
     DUE.set(Some(due));
@@ -38,7 +38,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         while !fiber::is_cancelled() {
             due.wait();
             if let Err(error) = follow(node) {
-                log::error!("schema: this instance's spaces are not yet what the catalog says: {error}");
+                log::error!("schema: this instance's spaces do not match the catalog yet: {error}");
                 due.retry_after_ms(RETRY_MS);
             }
         }
@@ -46,14 +46,14 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed.
+/// Wakes the fiber after a catalog change.
 pub fn on_change() {
     DUE.get().inspect(|due| due.wake());
 }
 
-/// As the master, makes Tarantool's schema what the catalog says, if it is not known to be.
+/// On a master, brings Tarantool's schema in line with the catalog, unless it is known to match.
 ///
-/// Errors: Tarantool's.
+/// Errors: any Tarantool error.
 pub fn follow(node: &Node) -> Result<()> {
     let wanted = || {
         let term = node.master_term().filter(|_| !space::is_read_only());
@@ -79,29 +79,29 @@ pub fn follow(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The same after somebody has changed it by hand.
+/// Reconciles unconditionally, after Tarantool's schema was changed by hand.
 ///
-/// Errors: Tarantool's.
+/// Errors: any Tarantool error.
 pub(super) fn mend(node: &Node) -> Result<()> {
     node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| conform(node)))
 }
 
-/// Makes our own users, functions and spaces where they are missing.
+/// Creates picodata's own users, functions and spaces if they are missing.
 fn create_services(node: &Node) -> Result<()> {
-    // The one of the configuration counts until ALTER USER has set another.
+    // The configured password applies until ALTER USER sets another.
     let is_in_catalog = node.state().access.roles.get(&ADMIN).is_some_and(|admin| admin.verifier.is_some());
     let password = node.config.admin_password.as_deref().filter(|_| !is_in_catalog);
     box_cfg::create(&node.config, password, disk::SPACES)
 }
 
-/// Makes tables that should be here, drops spaces and indexes that the catalog does not know, and empties tables that
-/// were truncated. On a writable instance.
+/// Creates missing tables, drops spaces and indexes that are not in the catalog, and empties truncated tables. The
+/// instance must be writable.
 fn conform(node: &Node) -> Result<()> {
     let state = &*node.state();
     let work = state.schema.work();
     let tables =
         || state.schema.tables.values().map(|table| &**table).filter(|table| table.state != TableState::Preparing);
-    // First what is not needed any more: its name may be another's by now.
+    // Drop first: a dropped object's name may now belong to another.
     let needed = tables().chain(work.iter().map(|work| &work.table));
     drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
     let mut failures = Failures::default();
@@ -149,7 +149,7 @@ impl Failures {
     }
 }
 
-/// Drops the spaces of tables, and their indexes, but for these.
+/// Drops all table spaces and indexes that are not in `needed`.
 fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) -> Result<()> {
     for (table, index) in spaces::made_indexes(TABLE_ID_FIRST)? {
         match needed.get(&table) {
@@ -158,14 +158,14 @@ fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) ->
                 spaces::drop_space(table)?;
             }
             Some(known) if index != 0 && known.indexes.iter().all(|i| i.id != index) => {
-                // What was written before the end of a unique index was held to it, and members may not have come so
-                // far.
+                // Writes logged before a unique index was dropped must be checked against it, and some members may not
+                // have applied them yet.
                 let deadline = Deadline::after_ms(MEMBERS_TIMEOUT_MS);
                 if known.is_global()
                     && spaces::is_unique(table, index)?
                     && let Err(error) = await_members(node, state.index, deadline)
                 {
-                    log::warn!("schema: an index is dropped under a member that is behind: {error}");
+                    log::warn!("schema: an index is dropped while a member is lagging: {error}");
                 }
                 spaces::drop_index(table, index)?;
             }
@@ -175,11 +175,11 @@ fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) ->
     Ok(())
 }
 
-/// Waits until the other members of the replicaset have applied an entry of the log. Nothing is written to a global
-/// table between the announcement of a unique index and its end, so all instances find the same rows under it; but a
-/// member gets the index by replication, whether or not it has heard of the announcement.
+/// Waits until the other members of the replicaset have applied a Raft entry. A global table accepts no writes while a
+/// unique index is being added, so all instances index the same rows. But a member receives the index by replication,
+/// whether or not it has applied the entry that began the change.
 ///
-/// Errors: what keeps one that is online from it.
+/// Errors: any error of a member that is online.
 pub(super) fn await_members(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     let state = node.state();
     let replicaset = &state.topology.instance(&node.me.name)?.replicaset;

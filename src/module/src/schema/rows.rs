@@ -1,6 +1,6 @@
-//! All rows of a table, one slice after the other: what a change of the schema asks of a master.
+//! Validates and backfills the existing rows of a table for a schema change, on the master, slice by slice.
 //!
-//! Writes go on in between. They are held to the new definition already, so a row that was looked at stays well.
+//! Writes continue between slices. They are already checked against the new definition, so a validated row stays valid.
 
 use crate::host::{Deadline, IteratorKind, Space, Transaction, failpoint, fiber};
 use crate::local::memory;
@@ -13,25 +13,25 @@ use crud::{Layout, RowWriter};
 use model::{Code, Engine, Error, Result};
 use std::sync::Arc;
 
-/// A slice ends with so many rows or bytes, and other fibers have their turn.
+/// Limits of one slice, after which the fiber yields.
 const SLICE_ROWS: usize = 256;
 const SLICE_BYTES: usize = 256 << 10;
-/// How long entries of the cluster's log are waited for, before the leader has to ask again.
+/// How long to wait for Raft entries before the leader must repeat its request.
 const LOG_TIMEOUT_MS: u64 = 5_000;
 
-/// Checks the rows that are there, and gives them the columns that they lack, as the work says.
+/// Validates the existing rows and fills in their missing columns, as `work` requires.
 ///
-/// Errors: those of the first row that does not fit; `SchemaChanged` when the change is over meanwhile.
+/// Errors: that of the first invalid row; `SchemaChanged` when the change ended meanwhile.
 pub fn prepare(node: &Node, change: SchemaId, work: &TableWork) -> Result<()> {
     if work.rows == RowWork::None {
         return Ok(());
     }
     storage::get()?.await_operations()?;
-    // Copies that moves have left are not kept up, and would fail for nothing.
+    // Leftover rows of moves are not updated, and could fail validation for no reason.
     let are_gone = |state: &State| (!state.holds_moves_back() || state.placement.moves.is_empty()).then_some(());
     node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)?;
     if work.table.is_global() && !work.adds_unique && node.raft.holds_rows_of(work.table.id) {
-        return Err(Error::new(Code::NotReady, "rows of the table are still on their way to this instance"));
+        return Err(Error::new(Code::NotReady, "this instance is still receiving the table's rows"));
     }
     let layout = Layout::new(Arc::new(work.table.clone()));
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
@@ -65,7 +65,7 @@ pub fn check_pending(node: &Node, change: SchemaId) -> Result<()> {
     if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change is over")) }
 }
 
-/// Writes the rows with these keys anew, and again when a writer came in between.
+/// Rewrites the rows with these keys, retrying after a conflict with another writer.
 fn backfill(node: &Node, change: SchemaId, (work, layout): (&TableWork, &Layout), keys: &[Vec<u8>]) -> Result<()> {
     if keys.is_empty() {
         return Ok(());
@@ -95,16 +95,17 @@ fn in_place(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
     transaction.commit()
 }
 
-/// Every instance has the rows of a global table: the master of the first replicaset has all of them write theirs.
+/// Backfills a global table. The master of the first replicaset proposes the update through Raft, and the others wait
+/// for it.
 fn through_log(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Result<()> {
     if work.adds_unique {
-        let message = "a global table can not get a unique index while its rows are rewritten";
+        let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
-            .with_hint("make the unique index by itself, after the conversion or an UPDATE of all rows"));
+            .with_hint("create the unique index separately, after the conversion or an UPDATE of all rows"));
     }
     let state = node.state();
     if state.topology.replicasets.keys().next() != Some(&state.topology.instance(&node.me.name)?.replicaset) {
-        // That replicaset may leave the cluster before it is done: no master counts on it.
+        // Check the rows themselves: that replicaset may leave the cluster before it has finished.
         let is_short = |key: &Vec<u8>| {
             let row = Space(work.table.id).get(0, key).ok().flatten();
             row.is_some_and(|row| field_of(&row.to_vec(), work.table.columns.len() - 1).is_none())

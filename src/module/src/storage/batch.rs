@@ -11,12 +11,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 pub const DOOR: &str = "picodata.peer.batch";
-/// Operations in one call.
+/// Maximum number of operations in one call.
 pub const OPERATIONS_MAX: usize = 16_384;
-/// Operations on tables that yield, run at the same time for one call.
+/// Maximum number of yielding (vinyl) operations that one call runs concurrently.
 const SIDE_BY_SIDE_MAX: usize = 16;
 
-/// Takes one argument, an array of operations, and returns an array of their answers, in the same order.
+/// Takes one argument, an array of operations, and returns an array of their results in the same order.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 1 {
@@ -26,7 +26,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     if len > OPERATIONS_MAX {
         return Err(Error::new(
             Code::LimitExceeded,
-            format!("{len} operations in one call, at most {OPERATIONS_MAX} are taken"),
+            format!("{len} operations in one call, at most {OPERATIONS_MAX} are allowed"),
         ));
     }
     let mut operations = Vec::with_capacity(len);
@@ -41,18 +41,18 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-/// Appends all answers in order, running what was deferred.
+/// Runs the deferred operations and appends all results in order.
 fn write_answers(storage: &'static Storage, mut answers: Answers, out: &mut Vec<u8>) -> Result<()> {
     if answers.deferred.is_empty() {
         out.append(&mut answers.bytes);
         return Ok(());
     }
     let deferred = std::mem::take(&mut answers.deferred);
-    let (places, operations): (Vec<usize>, Vec<Vec<u8>>) = deferred.into_iter().unzip();
+    let (positions, operations): (Vec<usize>, Vec<Vec<u8>>) = deferred.into_iter().unzip();
     let alone = storage.run_side_by_side(operations)?;
-    let mut alone = places.into_iter().zip(alone).peekable();
+    let mut alone = positions.into_iter().zip(alone).peekable();
     for at in 0..answers.ends.len() {
-        match alone.next_if(|(place, _)| *place == at) {
+        match alone.next_if(|(position, _)| *position == at) {
             Some((_, answer)) => out.extend(answer),
             None => out.extend_from_slice(answers.get(at)),
         }
@@ -61,7 +61,7 @@ fn write_answers(storage: &'static Storage, mut answers: Answers, out: &mut Vec<
 }
 
 impl Storage {
-    /// Runs operations as one transaction, except those that have to wait, which are handed back.
+    /// Runs operations as one transaction. Those that may yield are returned as deferred.
     pub fn run(&'static self, operations: &[&[u8]]) -> Answers {
         self.look_at_lease();
         let tables = self.served();
@@ -71,7 +71,7 @@ impl Storage {
         answers
     }
 
-    /// Runs operations that ask for one another as one transaction.
+    /// Runs operations that depend on each other's results as one transaction.
     ///
     /// Errors: as `Batch::run_steps`.
     pub fn run_steps(&'static self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
@@ -83,7 +83,7 @@ impl Storage {
         result
     }
 
-    /// Runs one operation in a transaction of its own and returns its answer.
+    /// Runs one operation in a transaction of its own and returns its encoded result.
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
         self.look_at_lease();
         let tables = self.served();
@@ -94,21 +94,21 @@ impl Storage {
         answer
     }
 
-    /// Runs operations each in a transaction of its own, several at a time, until their answers are as large as those
-    /// of a batch may be.
+    /// Runs operations concurrently, each in its own transaction. Once the results reach the size limit of a batch, the
+    /// remaining operations are rejected.
     ///
     /// Errors: `Cancelled`, with some operations done.
     fn run_side_by_side(&'static self, operations: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
-        let answered = Rc::new(Cell::new(0));
+        let result_bytes = Rc::new(Cell::new(0));
         let task = |operation: Vec<u8>| -> Task<Vec<u8>> {
-            let answered = Rc::clone(&answered);
+            let result_bytes = Rc::clone(&result_bytes);
             Box::new(move || {
                 let mut answer = Vec::new();
-                match answered.get() {
+                match result_bytes.get() {
                     0..ANSWERS_BYTES_MAX => answer = self.run_one(&operation),
                     _ => wire::write_refused(&mut answer, &no_room(), self.guard.borrow().version()),
                 }
-                answered.set(answered.get() + answer.len());
+                result_bytes.set(result_bytes.get() + answer.len());
                 answer
             })
         };

@@ -1,11 +1,9 @@
-//! The columnar copy: columns of tables that are read whole again and again, in the engine's form, as long as the rows
-//! that they are of do not change.
+//! The columnar copy: a cache of decoded columns, in DataFusion's format, for tables that are often scanned in full.
 //!
-//! A copy begins with the second full scan of a table that has more rows than a slice; scans fill it with the columns
-//! that they decode, and take them from it afterwards without looking at a row (`crud::chunks`). A write lets go the
-//! columns of some thousand rows around it. A copy that is written to much more than it is read goes, so that tables
-//! which are only written to do not pay for it; so do copies that no scan has read for long, when there is no room for
-//! others.
+//! A copy is created at the second full scan of a table that has more rows than a slice. Scans fill it with the columns
+//! that they decode, and later scans use those without reading any row (`crud::chunks`). A write invalidates its chunk
+//! of a few thousand rows. A copy that is written much more often than it is read is dropped, so that write-heavy
+//! tables do not pay for it. When memory is short, copies that have not been read for long are dropped too.
 
 use super::watching;
 use crate::bridge;
@@ -24,12 +22,12 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-/// Writes that a copy may see between two scans, and further ones for each of its chunks.
+/// Writes that a copy survives between two scans: a base number, plus a number per chunk.
 const WRITES_MAX: usize = 1_024;
 const WRITES_A_CHUNK_MAX: usize = 512;
-/// A copy that has not been read for this many scans of any tables makes room when there is none.
+/// When memory is short, a copy is evicted if it was not read during this many scans of any table.
 const SCANS_UNUSED_MAX: u64 = 256;
-/// A copy of other buckets than those that are read now stays for this many scans.
+/// A copy of a different set of buckets than the one now scanned is kept for this many scans.
 const SCANS_ELSEWHERE_MAX: u64 = 16;
 
 static BUDGET: LazyLock<Arc<Budget>> = LazyLock::new(Arc::default);
@@ -41,7 +39,7 @@ thread_local! {
 #[derive(Default)]
 struct Copies {
     by_table: HashMap<TableId, Copy>,
-    /// The definitions of tables that were read whole at least once.
+    /// The versions of tables that were scanned in full at least once.
     were_read: HashMap<TableId, u64>,
     /// Counts the full scans.
     scans: u64,
@@ -53,11 +51,11 @@ struct Copy {
     used: u64,
     /// Writes since then.
     writes: usize,
-    /// Whether the copy is about to be let go.
+    /// Whether the copy is about to be dropped.
     is_going: bool,
 }
 
-/// What is kept of a chunk.
+/// The cached columns of a chunk.
 #[derive(Clone)]
 struct Columned(Arc<Columns>);
 
@@ -76,50 +74,51 @@ pub fn bytes() -> usize {
     BUDGET.used()
 }
 
-/// Takes over the setting, and lets go the copies of all tables but those that are read here, which have a version.
+/// Applies the memory limit and drops outdated copies. `version` returns the current version of each table that this
+/// instance may read.
 pub fn install(state: &State, version: impl Fn(TableId) -> Option<u64>) {
     BUDGET.set_max(state.settings.count(Setting::SqlColumnarMaxMb) << 20);
-    let gone = COPIES.with_borrow_mut(|copies| {
+    let evicted = COPIES.with_borrow_mut(|copies| {
         copies.were_read.retain(|table, read| version(*table) == Some(*read));
         let is_too_much = BUDGET.used() > BUDGET.max();
         copies.take(|table, copy| is_too_much || version(table) != Some(copy.chunks.version()))
     });
-    let_go(gone);
+    let_go(evicted);
 }
 
-/// Ends copies that were taken out. Not inside the trigger.
+/// Drops copies that were removed from the cache. Must not be called inside the trigger.
 fn let_go(copies: Vec<(TableId, Copy)>) {
     copies.iter().for_each(|(table, _)| watching::release(*table));
     discard(copies);
 }
 
-/// Gives memory back on a worker thread: there may be many pieces.
+/// Frees memory on a worker thread, because there may be many allocations.
 fn discard<T: Send + 'static>(memory: Vec<T>) {
     if !memory.is_empty() {
-        // Where there are no worker threads, the error drops it here.
+        // Without worker threads the spawn fails, and the memory is freed here.
         let _ = bridge::spawn(async move { drop(memory) });
     }
 }
 
-/// Where a full scan of a table begins in its copy; None when it has none.
+/// Returns the start position of a full scan in the table's copy; None when the table has no copy.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Place>> {
     let table = layout.table.id;
     if BUDGET.max() == 0 || Space(table).len(0)? <= SLICE_ROWS_MAX {
         return Ok(None);
     }
-    let (place, gone) = COPIES.with_borrow_mut(|copies| copies.begin(layout, buckets));
-    let_go(gone);
-    if place.is_some() || !COPIES.with_borrow_mut(|copies| copies.wants(layout)) {
-        return Ok(place);
+    let (position, evicted) = COPIES.with_borrow_mut(|copies| copies.begin(layout, buckets));
+    let_go(evicted);
+    if position.is_some() || !COPIES.with_borrow_mut(|copies| copies.wants(layout)) {
+        return Ok(position);
     }
     let chunks = Chunks::new(Arc::clone(layout), buckets.to_vec())?;
     if let Err(error) = watching::hold(table) {
         log::warn!("table {table} gets no columnar copy: {error}");
         return Ok(None);
     }
-    // Something may be on its way to the log since before.
+    // Writes from before the trigger was set may still be waiting for the WAL.
     watching::unsettle();
     let copy = Copy { chunks, used: 0, writes: 0, is_going: false };
     Ok(COPIES.with_borrow_mut(|copies| {
@@ -129,12 +128,12 @@ pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Pla
 }
 
 impl Copies {
-    /// Takes out copies.
+    /// Removes and returns the matching copies.
     fn take(&mut self, is_wanted: impl Fn(TableId, &Copy) -> bool) -> Vec<(TableId, Copy)> {
         self.by_table.extract_if(|table, copy| is_wanted(*table, copy)).collect()
     }
 
-    /// The place at the beginning of the copy, if there is one of these buckets; and copies that have to go.
+    /// Returns the start position in the copy of these buckets, if there is one, and the evicted copies.
     fn begin(&mut self, layout: &Layout, buckets: &[BucketRange]) -> (Option<Place>, Vec<(TableId, Copy)>) {
         self.scans += 1;
         let (now, table) = (self.scans, layout.table.id);
@@ -147,26 +146,26 @@ impl Copies {
             _ => {}
         }
         let is_full = BUDGET.used() > BUDGET.max() / 10 * 9;
-        let gone = self.take(|of, copy| {
+        let evicted = self.take(|of, copy| {
             let unused = now - copy.used;
             unused > SCANS_UNUSED_MAX && is_full || of == table && unused > SCANS_ELSEWHERE_MAX
         });
-        (None, gone)
+        (None, evicted)
     }
 
-    /// Whether a table that has no copy of the buckets that are read is to have one.
+    /// Records a full scan, and returns whether a copy of the table should be created now.
     fn wants(&mut self, layout: &Layout) -> bool {
         let (table, version) = (layout.table.id, layout.table.version);
         !self.by_table.contains_key(&table) && self.were_read.insert(table, version) == Some(version)
     }
 }
 
-/// The next slice of a full scan, by way of the table's copy. Once it can not go on there, the place becomes None.
+/// Reads the next slice of a full scan through the table's copy. Sets `position` to None once the copy cannot be used.
 ///
 /// Errors: as `MomentScan::next`.
 pub fn next_slice(
     table: TableId,
-    place: &mut Option<Place>,
+    position: &mut Option<Place>,
     columns: &[usize],
     scan: &mut MomentScan,
     walk: &mut impl Walk,
@@ -174,11 +173,11 @@ pub fn next_slice(
 ) -> Result<bool> {
     COPIES.with_borrow_mut(|copies| {
         let Some(copy) = copies.by_table.get_mut(&table) else {
-            *place = None;
+            *position = None;
             return scan.next(walk, &mut batch.bytes, &mut batch.ends);
         };
         let (now, keeps) = (watching::now(), watching::is_settled());
-        let course = Course { chunks: &mut copy.chunks, place, columns, now, keeps };
+        let course = Course { chunks: &mut copy.chunks, place: position, columns, now, keeps };
         let (has_more, kept) = scan.next_by_chunks(walk, course, &mut batch.bytes, &mut batch.ends)?;
         discard(copy.chunks.take_given_up());
         batch.columnar = kept.map(|Kept { content: Columned(columns), is_complete }| match is_complete {
@@ -189,7 +188,7 @@ pub fn next_slice(
     })
 }
 
-/// A row of a table becomes another, at this time.
+/// Invalidates the chunk of a row that changed at time `now`.
 pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) {
     let is_too_much = COPIES.with_borrow_mut(|copies| {
         let Some(copy) = copies.by_table.get_mut(&table) else { return false };
@@ -199,7 +198,7 @@ pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) 
         !copy.is_going && copy.writes >= WRITES_MAX + copy.chunks.count() * WRITES_A_CHUNK_MAX
     });
     if is_too_much {
-        // The trigger can not be taken away while it runs.
+        // The trigger cannot be removed while it runs.
         let is_going = inbox::post(move || {
             let_go(COPIES.with_borrow_mut(|copies| {
                 copies.were_read.remove(&table);
@@ -214,7 +213,7 @@ pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) 
     }
 }
 
-/// Lets go copies whose rows went or came back without a call of the trigger.
+/// Clears the copies of a table, or of all tables, whose rows changed without firing the trigger.
 pub fn lose(table: Option<TableId>) {
     COPIES.with_borrow_mut(|copies| {
         let lost = copies.by_table.iter_mut().filter(|(of, _)| table.is_none_or(|table| table == **of));

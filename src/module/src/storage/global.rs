@@ -1,5 +1,5 @@
-//! Rows of global tables on this instance. They change only as entries of the Raft log are applied, in its order, so
-//! that every instance has the same; what applies them does not yield.
+//! This instance's copy of the global tables. Rows change only when Raft entries are applied, in log order, so every
+//! instance has the same rows. Applying an entry does not yield.
 
 use super::{BoxStore, Storage, TableSet};
 use crate::host::{IteratorKind, Space, Transaction, Tuple};
@@ -18,9 +18,9 @@ pub fn write(storage: &'static Storage, layout: &Layout, changes: &[u8]) -> Resu
     Batch::new(BoxStore::default(), &tables, &storage.guard).apply_changes(layout, changes)
 }
 
-/// Appends the stored row with this key, if there is one; returns whether there is.
+/// Appends the stored row with this key to `out`; returns whether it exists.
 ///
-/// Errors: `SchemaChanged` while the table's rows are on their way here.
+/// Errors: `SchemaChanged` while this instance is still receiving the table's rows.
 pub fn get(layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
     super::get()?.check_readable(layout.table.id)?;
     match Space(layout.table.id).get(0, key).map_err(super::spaces::out_of_step)? {
@@ -32,10 +32,10 @@ pub fn get(layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
     }
 }
 
-/// The row as the operations would leave it, and the operations that do, whose values have the form of their columns;
-/// None when there is no row with the key. Changes nothing.
+/// Computes an update without applying it. Returns the resulting row, and the operations with their values converted to
+/// the column types; None when no row has the key.
 ///
-/// Errors: `ValueOutOfRange` and what Tarantool says of the operations.
+/// Errors: `ValueOutOfRange`; Tarantool's errors for invalid operations.
 pub fn preview_update(
     layout: &Layout,
     key: &[u8],
@@ -64,15 +64,15 @@ pub fn preview_update(
 
 /// All rows of a table.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn all(table: TableId) -> Result<Vec<Tuple>> {
     let mut iterator = Space(table).iterate(0, IteratorKind::All, &[0x90])?;
     std::iter::from_fn(|| iterator.next_tuple().transpose()).collect()
 }
 
-/// Adds rows, an array of them, to a table, inside the caller's transaction.
+/// Adds a MessagePack array of rows to a table, inside the caller's transaction.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn load(table: TableId, rows: &[u8]) -> Result<()> {
     let mut reader = Reader::new(rows);
     for _ in 0..reader.array_len()? {
@@ -83,7 +83,7 @@ pub fn load(table: TableId, rows: &[u8]) -> Result<()> {
 
 /// Deletes all rows of a global table, inside the caller's transaction.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn clear(layout: &Layout) -> Result<()> {
     super::get()?.truncations.count(layout.table.id);
     let space = Space(layout.table.id);

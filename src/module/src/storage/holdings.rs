@@ -1,8 +1,9 @@
-//! Compares the buckets in this replicaset's data with those that the catalog gives it. They differ after a restore.
+//! Compares the buckets in this replicaset's data with those that the catalog assigns to it. They can differ after a
+//! restore from a backup.
 //!
-//! Buckets that it owns and lacks are known from the receipts of moves (`sharding::receipts`), and are not served. Rows
-//! of buckets that it no longer owns are found by looking; they stay hidden, and are not deleted because they may be
-//! the only copy.
+//! Owned buckets whose data is missing are detected from the receipts of moves (`sharding::receipts`), and are not
+//! served. Rows of buckets that are no longer owned are detected by index look-ups. They stay hidden, and are not
+//! deleted because they may be the only copy.
 
 use super::{Storage, get};
 use crate::host::{IteratorKind, Space, Transaction, fiber};
@@ -25,7 +26,7 @@ const LOOKUPS_A_TURN: usize = 500;
 
 #[derive(Default)]
 pub struct Holdings {
-    /// The version of the bucket maps that the receipts were compared with; None when that is due.
+    /// The version of the bucket maps that the receipts were compared with; None when a comparison is due.
     compared: Cell<Option<u64>>,
     /// Whether this master has looked for rows of buckets that it does not own, and found none.
     pub(super) has_only_own: Cell<bool>,
@@ -64,7 +65,7 @@ fn row(buckets: BucketRange, receipt: Receipt) -> Vec<u8> {
 
 /// Writes receipts, and waits until all members in sync have them.
 ///
-/// Errors: Tarantool's; `Timeout`.
+/// Errors: any Tarantool error; `Timeout`.
 pub fn record(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<()> {
     let before = read()?;
     let mut after = before.clone();
@@ -82,7 +83,7 @@ pub fn record(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<(
     acks::settle()
 }
 
-/// Takes the missing buckets as they are here, empty or with the rows of the backup. The next `install` serves them.
+/// Accepts the missing buckets as they are, empty or with the rows of the backup. The next `install` serves them.
 ///
 /// Errors: as `record`.
 pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
@@ -96,12 +97,13 @@ pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
 }
 
 impl Storage {
-    /// How many buckets this master owns and lacks.
+    /// The number of buckets that this master owns but has no data for.
     pub fn missing_count(&self) -> u32 {
         self.guard.borrow().missing().iter().map(|buckets| buckets.count()).sum()
     }
 
-    /// The buckets that this instance owns and lacks, unless they are as before. A replica may still get them.
+    /// Returns the owned buckets whose data is missing; None if unchanged since the last call. Empty on a replica,
+    /// which may still receive them.
     pub(super) fn find_missing(&self, state: &State, me: &Instance, is_master: bool) -> Option<Vec<BucketRange>> {
         let compared = &self.holdings.compared;
         let Some(map) = state.placement.map(&me.tier).filter(|_| is_master) else {
@@ -115,7 +117,7 @@ impl Storage {
         let missing = match read() {
             Ok(receipts) => receipts::missing(owned, &state.placement.received, &receipts),
             Err(error) => {
-                log::error!("storage: the receipts of moves can not be read: {error}");
+                log::error!("storage: the receipts of moves cannot be read: {error}");
                 compared.set(None);
                 owned.map(|range| range.buckets).collect()
             }
@@ -127,7 +129,7 @@ impl Storage {
         Some(missing)
     }
 
-    /// This instance has become the master: looks for rows in the buckets of others.
+    /// Starts a background search for rows in buckets of other replicasets. Called when this instance becomes master.
     pub(super) fn look_for_foreign_rows(&self, tenure: u64, foreign: Vec<BucketRange>) {
         self.holdings.has_only_own.set(false);
         let look = move || -> Result<()> {
@@ -154,7 +156,7 @@ impl Storage {
             }
             Ok(())
         };
-        let failed = |error: model::Error| log::warn!("storage: no search for rows of other replicasets: {error}");
+        let failed = |error: model::Error| log::warn!("storage: cannot search for rows of other replicasets: {error}");
         if let Err(error) = fiber::spawn("pico_holdings", move || look().unwrap_or_else(failed)) {
             failed(error);
         }
@@ -172,7 +174,7 @@ pub(super) fn foreign(map: &BucketMap, home: &ReplicasetName, moving: &[BucketRa
 /// The first of these buckets in which a table has a row.
 fn first_bucket(table: TableId, buckets: BucketRange) -> Result<Option<BucketId>> {
     let mut rows = match Space(table).iterate(0, IteratorKind::Ge, &key(buckets.first.into())) {
-        // A new master makes the spaces that it lacks.
+        // A new master may not have created all spaces yet.
         Err(error) if matches!(error.code, Code::NoSuchTable | Code::NoSuchIndex) => return Ok(None),
         rows => rows?,
     };

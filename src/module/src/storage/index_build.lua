@@ -1,4 +1,4 @@
--- Finds out whether Tarantool rolled back a write while an index was built; `index_build.rs` says why that matters.
+-- Detects whether Tarantool rolled back a write while an index was built; `index_build.rs` explains why that matters.
 --
 -- A trigger records each transaction that writes to the space, and forgets it when it has committed all of its writes.
 -- The transactions that remain after the log is flushed were rolled back, whole or in part.
@@ -24,7 +24,7 @@ local function forget(watch, id)
     watch.transactions[id] = nil
 end
 
---- The writes to a space that a transaction has committed: those behind a savepoint that it returned to are missing.
+--- Counts a transaction's committed writes to a space. Writes undone by a rollback to a savepoint are not included.
 local function count_writes(statements, space_id)
     local count = 0
     for _, old, new, statement_space_id in statements() do
@@ -71,12 +71,12 @@ function builds.watch(space_id)
     watches[space_id] = watch
 end
 
---- The build begins: from now on a rollback counts.
+--- Marks the start of the build: from now on a rollback counts.
 function builds.begin(space_id)
     watches[space_id].has_begun = true
 end
 
---- The build has ended: later writes are not recorded.
+--- Marks the end of the build: later writes are not recorded.
 function builds.finish(space_id)
     local watch, space = watches[space_id], box.space[space_id]
     if watch ~= nil and watch.trigger ~= nil and space ~= nil then
@@ -85,12 +85,12 @@ function builds.finish(space_id)
     end
 end
 
---- Returns a text that is not empty if a recorded transaction has not committed all of its writes.
+--- Returns a non-empty string if a recorded transaction has not committed all of its writes.
 function builds.has_rollbacks(space_id)
     return next(watches[space_id].transactions) and 'yes' or ''
 end
 
---- Leaves the recorded tuples to the collector.
+--- Stops watching, and leaves the recorded tuples to the garbage collector.
 function builds.unwatch(space_id)
     builds.finish(space_id)
     watches[space_id] = nil

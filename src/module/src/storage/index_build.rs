@@ -1,15 +1,15 @@
-//! Builds a memtx index beside writes, and builds it again if one of them was rolled back.
+//! Builds a memtx index concurrently with writes, and rebuilds it if one of them was rolled back.
 //!
-//! Tarantool 2.6 tells an index that is being built of every write, but not of rollbacks:
+//! Tarantool 2.6 applies every write to an index that is being built, but not rollbacks:
 //!
 //! 1. The build passes the row `(1, 'a')` and yields.
 //! 2. A transaction changes the row to `(1, 'b')`. The new index replaces `'a'` by `'b'`.
 //! 3. The transaction is rolled back. The table has `'a'` again; the new index keeps `'b'`, whose tuple is freed.
 //!
 //! `undo` avoids the rollbacks of writes that merely fail. Tarantool makes others by itself: when a transaction yields,
-//! and when the log can not be written. So a trigger (`index_build.lua`) keeps the written tuples alive and finds every
+//! and when the log cannot be written. So a trigger (`index_build.lua`) keeps the written tuples alive and finds every
 //! rollback. The index is then dropped, before the catalog lets any query use it, and built again. Writes to the table
-//! wait during the last attempt, so that a client whose transactions always fail can not prevent an index.
+//! wait during the last attempt, so that a client whose transactions always fail cannot prevent an index.
 //!
 //! From 2.10 on, Tarantool rolls back in the new index too, and none of this is needed.
 
@@ -27,13 +27,13 @@ static LUA: Script = Script { name: c"=picodata.index_build", source: include_st
 const ATTEMPTS_MAX: usize = 3;
 
 thread_local! {
-    /// The table whose writes wait for the last attempt. The work on the schema builds one index at a time.
+    /// The table whose writes are blocked during the last attempt. The schema reconciler builds one index at a time.
     static LOCKED: Cell<Option<TableId>> = const { Cell::new(None) };
 }
 
 /// Creates or changes a secondary index; `row` is its row in Tarantool's `_index`. Yields.
 ///
-/// Errors: `DuplicateKey`; `NotReady` when every attempt met a rollback; what Tarantool says.
+/// Errors: `DuplicateKey`; `NotReady` when every attempt met a rollback; any Tarantool error.
 pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     if version::rolls_back_in_index_builds() {
         let transaction = Transaction::begin()?;
@@ -44,11 +44,11 @@ pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     let name = spaces::name_of(row)?;
     for attempt in 1..=ATTEMPTS_MAX {
         let watch = Watch::new(table.id)?;
-        // Writes that the trigger has not seen must be beyond a rollback.
+        // Writes that the trigger has not seen must finish first, so that they cannot be rolled back later.
         flush_log()?;
         LOCKED.set((attempt == ATTEMPTS_MAX).then_some(table.id));
         let built = watch.build(index, row);
-        // The commit of the index has flushed the log otherwise.
+        // After a successful build, the commit of the index has already flushed the WAL.
         if built.is_err() {
             flush_log()?;
         }
@@ -68,8 +68,8 @@ pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     Err(Error::new(Code::NotReady, message).with_hint("stop the code that writes to its space with box.space"))
 }
 
-/// Tarantool leaves a duplicate that is written during the build out of a unique index, and forgets the error with the
-/// next write.
+/// Checks that the index has every row. Tarantool leaves a duplicate written during the build out of a unique index,
+/// and forgets the error at the next write.
 fn check_complete(table: TableId, index: u32, row: &[u8]) -> Result<()> {
     if Space(table).len(index)? == Space(table).len(0)? {
         return Ok(());
@@ -87,8 +87,8 @@ pub fn check_unlocked(table: TableId) -> Result<()> {
     }
 }
 
-/// The log has refused a transaction. A replica builds indexes as replication tells it and can not build one again, while
-/// it writes rows of global tables itself; a restart builds all indexes from the rows.
+/// Restarts a replica if a WAL write fails while an index of a global table is being built. A replica writes global
+/// rows itself, but builds indexes through replication and cannot repeat a build. A restart rebuilds all indexes.
 pub fn on_failed_commit() {
     let is_global = |table| super::get().is_ok_and(|all| all.tables().get(table).is_some_and(|it| !it.is_sharded()));
     if space::is_read_only() && undo::tables_in_build().into_iter().any(is_global) {
@@ -130,7 +130,7 @@ impl Watch {
         transaction.commit()
     }
 
-    /// An index counts as damaged unless the trigger says otherwise.
+    /// Whether a write was rolled back during the build. True if the check itself fails.
     fn has_rollbacks(&self) -> bool {
         !self.call(c"has_rollbacks").is_ok_and(|answer| answer.is_empty())
     }

@@ -1,8 +1,8 @@
-//! Storage: rows in box spaces on this instance, and which buckets of them it serves.
+//! Storage: this instance's rows in box spaces, and the buckets that it serves.
 //!
-//! In come operations, selections and scans whose keys already are what box takes; out go tuples and counts. What may
-//! be read and written is decided by the catalog, which `install` is told after each change; the rules themselves are
-//! the crate `crud`'s.
+//! It runs operations, selections and scans whose keys are already encoded for box, and returns tuples and counts. The
+//! catalog decides which buckets may be read and written, and `install` is called after each catalog change. The rules
+//! themselves are in the crate `crud`.
 
 pub mod batch;
 pub mod columns;
@@ -59,7 +59,7 @@ impl TableSet {
         self.by_id.values()
     }
 
-    /// The operable tables of a state. Definitions that did not change are taken over from the set before.
+    /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
     fn of(state: &State, before: &TableSet) -> TableSet {
         let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         let layouts = operable.map(|table| match before.get(table.id) {
@@ -75,8 +75,8 @@ impl TableSet {
         TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect(), ..TableSet::default() }
     }
 
-    /// The set without the sharded tables that are to be truncated, the global ones that have not all of their
-    /// rows, and those that are lost.
+    /// Returns the set without sharded tables that await truncation, global tables whose rows are incomplete, and lost
+    /// tables.
     fn without(
         &self,
         due: &[(TableId, SchemaId)],
@@ -100,8 +100,8 @@ impl Tables for TableSet {
         self.get(id).map(Arc::as_ref).filter(|layout| relocating::check_open(layout).is_ok())
     }
 
-    fn check_present(&self, then: &Layout) -> Result<()> {
-        get()?.tables().get(then.table.id).map_or(Ok(()), |now| now.table.check_request(then.table.version))
+    fn check_present(&self, original: &Layout) -> Result<()> {
+        get()?.tables().get(original.table.id).map_or(Ok(()), |now| now.table.check_request(original.table.version))
     }
 
     fn why_not(&self, id: TableId) -> Error {
@@ -110,33 +110,33 @@ impl Tables for TableSet {
     }
 }
 
-/// What requests for a table get whose space somebody has dropped.
+/// The error for requests to a table whose space was dropped outside picodata.
 pub fn lost(table: &str) -> Error {
     Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space, and its rows with it, on a replicaset"))
         .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
 }
 
-/// What this instance serves. One a process, on the tx thread.
+/// The tables and buckets that this instance serves. There is one per process, on the tx thread.
 pub struct Storage {
     pub guard: RefCell<BucketGuard>,
     tables: RefCell<Rc<TableSet>>,
     /// The tables whose rows may be read and written.
     served: RefCell<Rc<TableSet>>,
-    /// What is known of truncations beside the rows.
+    /// The truncation marks, which are stored with the rows.
     pub truncations: Truncations,
-    /// Global tables whose rows are still on their way here.
+    /// Global tables whose rows this instance is still receiving.
     unreadable: RefCell<BTreeSet<TableId>>,
-    /// Tables whose spaces were found to be gone.
+    /// Tables whose spaces were found to be missing.
     lost: RefCell<BTreeSet<TableId>>,
     pub underway: Underway,
-    /// Moves out of here whose buckets take no more writes.
+    /// Outgoing moves whose buckets are closed for writes.
     closed: RefCell<HashSet<MoveId>>,
-    /// Finished moves to here whose source has said that it serves the buckets no more.
+    /// Finished incoming moves whose source has confirmed that it no longer serves the buckets.
     released: RefCell<HashSet<MoveId>>,
-    /// Whether rows of buckets that are not served may lie in the spaces: a move left or brings them.
+    /// Whether an incoming or outgoing move may have put or left rows of unserved buckets in the spaces.
     has_strays: Cell<bool>,
     holdings: holdings::Holdings,
-    /// Fires when a write or a scan ended while a fiber waits for that.
+    /// Fires when a write or a scan ends.
     pub quiet: Event,
     /// Fires when the catalog, or the buckets that take writes here, may have changed.
     pub reassigned: Event,
@@ -153,7 +153,7 @@ pub fn get() -> Result<&'static Storage> {
     STORAGE.with(|cell| match cell.get() {
         Some(storage) => Ok(*storage),
         None => {
-            // Tarantool takes changes back without telling its triggers.
+            // After a failed commit Tarantool rolls changes back without firing triggers.
             txn::on_failed_commit(|| {
                 watching::lose(None);
                 full::refused();
@@ -179,8 +179,8 @@ pub fn get() -> Result<&'static Storage> {
     })
 }
 
-/// Waits until all members in sync have what this instance began with as master; each read waits for itself until then,
-/// and goes on doing so when this fails.
+/// Waits in the background until all members in sync have the rows that this instance had when it became master. Until
+/// then, or if the wait fails, each read does its own wait.
 fn settle_inherited(tenure: u64) {
     let wait = move || -> Result<()> {
         acks::settle()?;
@@ -189,16 +189,16 @@ fn settle_inherited(tenure: u64) {
     };
     let spawned = fiber::spawn("pico_inherited", move || {
         if let Err(error) = wait() {
-            log::warn!("storage: what this master began with is not known to be kept: {error}");
+            log::warn!("storage: could not confirm that the new master's rows are replicated: {error}");
         }
     });
     if let Err(error) = spawned {
-        log::warn!("storage: no fiber to wait for what this master began with: {error}");
+        log::warn!("storage: cannot start the fiber that waits for replication of the new master's rows: {error}");
     }
 }
 
 impl Storage {
-    /// The tables as of now. A holder keeps its version while the catalog goes on.
+    /// The current tables. The returned set stays unchanged when the catalog changes later.
     pub fn tables(&self) -> Rc<TableSet> {
         Rc::clone(&self.tables.borrow())
     }
@@ -208,17 +208,18 @@ impl Storage {
         Rc::clone(&self.served.borrow())
     }
 
-    /// Says which global tables must not be read; the next `install` sees to it.
+    /// Sets the global tables that must not be read. Takes effect at the next `install`.
     pub fn set_unreadable(&self, tables: BTreeSet<TableId>) {
         *self.unreadable.borrow_mut() = tables;
     }
 
-    /// Notes that a table's space is gone; the next `install` sees to it. Returns whether that is news.
+    /// Records that a table's space is missing, which takes effect at the next `install`. Returns false if already
+    /// recorded.
     pub fn note_lost(&self, table: TableId) -> bool {
         self.lost.borrow_mut().insert(table)
     }
 
-    /// Waits for the end of all operations that have begun: one on vinyl may still go by an earlier definition.
+    /// Waits for all running operations to end: an operation on vinyl may still use an earlier table definition.
     ///
     /// Errors: `Cancelled`.
     pub fn await_operations(&self) -> Result<()> {
@@ -237,21 +238,22 @@ impl Storage {
         self.quiet.wait_until(Deadline::NEVER, "earlier scans", are_over)
     }
 
-    /// The version of a table and how often its rows have gone all at once: with another one, a reader may have lost
-    /// some on its way. None when it is not served.
+    /// Returns a table's version and the number of times it was emptied; None when it is not served. If either changes
+    /// during a read, the reader may have missed rows.
     fn generation(&self, table: TableId) -> Option<(u64, u64)> {
         let served = self.served();
         served.get(table).map(|layout| (layout.table.version, self.truncations.emptied(table)))
     }
 
-    /// Errors: `SchemaChanged` while the rows of a global table are on their way here; `Corrupted` when they are lost.
+    /// Errors: `SchemaChanged` while the rows of a global table are still being received; `Corrupted` when they are
+    /// lost.
     pub fn check_readable(&self, table: TableId) -> Result<()> {
         if self.lost.borrow().contains(&table) {
             return Err(self.served().why_not(table));
         }
         match self.unreadable.borrow().contains(&table) {
             false => Ok(()),
-            true => Err(Error::new(Code::SchemaChanged, "the table's rows are still on their way to this instance")),
+            true => Err(Error::new(Code::SchemaChanged, "this instance is still receiving the table's rows")),
         }
     }
 
@@ -261,17 +263,18 @@ impl Storage {
         served.by_id.len() + served.lost.len() == self.tables.borrow().by_id.len()
     }
 
-    /// Whether rows may be here that are not served.
+    /// Whether the spaces may contain rows that this instance does not serve.
     pub fn has_strays(&self) -> bool {
         self.has_strays.get() || !self.holdings.has_only_own.get() || !self.guard.borrow().missing().is_empty()
     }
 
-    /// Looks at the clock, before anything is done that only a master may do.
+    /// Checks whether the lease is still valid. Must precede anything that only a master may do.
     pub fn look_at_lease(&self) {
         self.guard.borrow_mut().set_lease(lease::holds());
     }
 
-    /// Waits until nothing that was read in these buckets can be lost. Yields, unless nothing can.
+    /// Waits until all rows read from these buckets are replicated to the members in sync. Yields only if some may not
+    /// be.
     ///
     /// Errors: `Timeout`.
     pub fn settle(&self, buckets: &[BucketRange]) -> Result<()> {
@@ -289,7 +292,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Waits until nothing that was read in any bucket served here can be lost.
+    /// Like `settle`, for all buckets served here.
     ///
     /// Errors: `Timeout`.
     pub fn settle_all(&self) -> Result<()> {
@@ -297,7 +300,7 @@ impl Storage {
         self.settle(&readable)
     }
 
-    /// Takes over what the catalog says. `is_writable`: box takes writes here.
+    /// Applies a catalog state. `is_writable`: whether box accepts writes.
     pub fn install(&self, state: &State, me: &InstanceName, is_writable: bool) {
         let tables = Rc::new(TableSet::of(state, &self.tables.borrow()));
         relocating::install(state);
@@ -336,18 +339,18 @@ impl Storage {
         }
         let moves: Vec<&Move> = state.placement.moves.values().filter(|m| m.tier == instance.tier).collect();
         self.forget_moves(&moves);
-        let mut has_strays = false;
+        let mut has_moves = false;
         let mut moving = Vec::new();
         for m in moves {
             if m.from == instance.replicaset || m.to == instance.replicaset {
-                has_strays = true;
+                has_moves = true;
                 moving.push(m.buckets);
             }
             if let Some(in_move) = self.state_in_move(m, m.from == instance.replicaset, m.to == instance.replicaset) {
                 guard.set_state(m.buckets, in_move);
             }
         }
-        self.has_strays.set(has_strays);
+        self.has_strays.set(has_moves);
         drop(guard);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
@@ -357,7 +360,7 @@ impl Storage {
         self.reassigned.notify_all();
     }
 
-    /// How a move changes what is done with its buckets here; None when it does not.
+    /// Returns the local state of a move's buckets; None when the move does not affect it.
     fn state_in_move(&self, m: &Move, is_source: bool, is_destination: bool) -> Option<BucketState> {
         match m.phase {
             MovePhase::Copying if is_source && self.closed.borrow().contains(&m.id) => Some(BucketState::ReadOnly),
@@ -375,7 +378,7 @@ impl Storage {
         self.released.borrow_mut().retain(is_there);
     }
 
-    /// Stops writes to the buckets of a move out of here, and waits until those under way are through.
+    /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight.
     ///
     /// Errors: `Timeout`, with the buckets still closed.
     pub fn close(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
@@ -386,7 +389,7 @@ impl Storage {
         self.quiet.wait_until(deadline, "the last writes to buckets that move", is_quiet)
     }
 
-    /// Takes writes again after a `close` that led to nothing.
+    /// Accepts writes again after a `close` that did not lead to a change of owner.
     pub fn reopen(&self, id: MoveId, buckets: BucketRange) {
         if self.closed.borrow_mut().remove(&id) {
             self.guard.borrow_mut().set_state(buckets, BucketState::Active);
@@ -394,14 +397,14 @@ impl Storage {
         }
     }
 
-    /// The source of a finished move serves its buckets no more: they take writes here.
+    /// Opens the buckets of a finished incoming move for writes, once its source no longer serves them.
     pub fn release(&self, id: MoveId, buckets: BucketRange) {
         self.released.borrow_mut().insert(id);
         self.guard.borrow_mut().set_state(buckets, BucketState::Active);
         self.reassigned.notify_all();
     }
 
-    /// Waits until no scan reads these buckets, so that their rows can go.
+    /// Waits until no scan reads these buckets, so that their rows can be deleted.
     ///
     /// Errors: `Timeout`.
     pub fn wait_unread(&self, buckets: BucketRange, deadline: Deadline) -> Result<()> {

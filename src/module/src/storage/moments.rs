@@ -1,7 +1,7 @@
-//! The snapshots (`Moment`) of this instance's running queries: which are open, and what they are told of changes.
+//! The registry of read views (`ReadView`) of the queries that run on this instance.
 //!
-//! A snapshot that is watched is told of every change of a row of its tables (`watching`). All of it runs on the tx
-//! thread.
+//! A registered read view is notified of every row change in its tables (`watching`), so that it can keep the old row.
+//! Everything here runs on the tx thread.
 
 use super::{Storage, watching};
 use crud::Layout;
@@ -17,9 +17,9 @@ type Shared = Rc<RefCell<Moment>>;
 
 #[derive(Default)]
 struct Moments {
-    /// The watched snapshots, with the tables that each is told of.
+    /// The registered read views by number, each with its tables.
     by_number: HashMap<u64, (Shared, Vec<TableId>)>,
-    /// The snapshots that are told of changes of a table.
+    /// The read views to notify when a table changes.
     by_table: HashMap<TableId, Vec<Shared>>,
 }
 
@@ -27,24 +27,29 @@ thread_local! {
     static MOMENTS: RefCell<Moments> = RefCell::default();
 }
 
-/// A snapshot that begins now.
+/// Creates a read view of the current state.
 pub fn fresh() -> Shared {
     Rc::new(RefCell::new(Moment::at(watching::now())))
 }
 
-/// The snapshot with this number, if it is watched.
+/// Returns the registered read view with this number.
 pub fn watched(number: u64) -> Option<Shared> {
-    MOMENTS.with_borrow(|moments| moments.by_number.get(&number).map(|(moment, _)| Rc::clone(moment)))
+    MOMENTS.with_borrow(|views| views.by_number.get(&number).map(|(view, _)| Rc::clone(view)))
 }
 
-/// Tells the snapshot of all changes of these tables from now on, until `end`.
+/// Registers a read view: it is notified of all changes to these tables until `end`.
 ///
-/// Errors: `SchemaChanged` when a table is not here; what Tarantool says.
-pub fn watch(storage: &Storage, number: u64, moment: &Shared, tables: &[TableId]) -> Result<()> {
+/// Errors: `SchemaChanged` when a table is unknown on this instance; any Tarantool error.
+pub fn watch(storage: &Storage, number: u64, view: &Shared, tables: &[TableId]) -> Result<()> {
     let known = storage.tables();
     let layouts: Vec<Arc<Layout>> = tables
         .iter()
-        .map(|id| known.get(*id).cloned().ok_or_else(|| Error::new(Code::SchemaChanged, "a table is not here")))
+        .map(|id| {
+            known
+                .get(*id)
+                .cloned()
+                .ok_or_else(|| Error::new(Code::SchemaChanged, "a table is not known on this instance"))
+        })
         .collect::<Result<_>>()?;
     let mut held: Vec<TableId> = Vec::new();
     for table in tables {
@@ -54,25 +59,25 @@ pub fn watch(storage: &Storage, number: u64, moment: &Shared, tables: &[TableId]
         }
         held.push(*table);
     }
-    MOMENTS.with_borrow_mut(|moments| {
-        moments.by_number.insert(number, (Rc::clone(moment), held));
+    MOMENTS.with_borrow_mut(|views| {
+        views.by_number.insert(number, (Rc::clone(view), held));
         for layout in layouts {
-            moments.by_table.entry(layout.table.id).or_default().push(Rc::clone(moment));
-            moment.borrow_mut().watch(layout);
+            views.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
+            view.borrow_mut().watch(layout);
         }
     });
     Ok(())
 }
 
-/// Ends a snapshot that is needed no more.
+/// Unregisters a read view.
 pub fn end(number: u64) {
-    let tables: Vec<TableId> = MOMENTS.with_borrow_mut(|moments| {
-        let Some((moment, tables)) = moments.by_number.remove(&number) else { return Vec::new() };
+    let tables: Vec<TableId> = MOMENTS.with_borrow_mut(|views| {
+        let Some((view, tables)) = views.by_number.remove(&number) else { return Vec::new() };
         for table in &tables {
-            if let Some(watching) = moments.by_table.get_mut(table) {
-                watching.retain(|other| !Rc::ptr_eq(other, &moment));
+            if let Some(watching) = views.by_table.get_mut(table) {
+                watching.retain(|other| !Rc::ptr_eq(other, &view));
                 if watching.is_empty() {
-                    moments.by_table.remove(table);
+                    views.by_table.remove(table);
                 }
             }
         }
@@ -81,25 +86,25 @@ pub fn end(number: u64) {
     tables.into_iter().for_each(watching::release);
 }
 
-/// The rows of a table went all at once, or changes were taken back without a call of the trigger: queries that read an
-/// earlier snapshot of it start over.
+/// Invalidates the read views of a table, or of all tables, after a truncation or a rollback that did not fire the
+/// trigger. Their queries restart.
 pub fn lose(table: Option<TableId>) {
-    MOMENTS.with_borrow(|moments| {
-        for (watched, watching) in &moments.by_table {
+    MOMENTS.with_borrow(|views| {
+        for (watched, watching) in &views.by_table {
             if table.is_none_or(|table| table == *watched) {
-                let cause = Error::new(Code::SchemaChanged, "the rows of a table went while a query read them");
-                watching.iter().for_each(|moment| moment.borrow_mut().lose(cause.clone()));
+                let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
+                watching.iter().for_each(|view| view.borrow_mut().lose(cause.clone()));
             }
         }
     });
 }
 
-/// A row of a table becomes another. Rows of buckets that are not served here are in no snapshot: a move brings or
-/// takes them.
+/// Reports a row change to the table's read views. Rows of buckets that are not served here belong to a move, and are
+/// in no read view.
 pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
     let storage = super::get()?;
-    MOMENTS.with_borrow(|moments| {
-        let Some(watching) = moments.by_table.get(&table) else { return Ok(()) };
+    MOMENTS.with_borrow(|views| {
+        let Some(watching) = views.by_table.get(&table) else { return Ok(()) };
         let is_sharded = storage.tables().get(table).is_some_and(|layout| layout.is_sharded());
         if let (true, Some(tuple)) = (is_sharded, old.or(new)) {
             let bucket = bucket_of_stored(tuple)?;
@@ -107,7 +112,7 @@ pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<
                 return Ok(());
             }
         }
-        watching.iter().for_each(|moment| moment.borrow_mut().change(table, old, new));
+        watching.iter().for_each(|view| view.borrow_mut().change(table, old, new));
         Ok(())
     })
 }

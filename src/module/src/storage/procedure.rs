@@ -11,16 +11,15 @@ use sharding::BucketRange;
 
 pub const DOOR: &str = "picodata.peer.procedure";
 
-/// Arguments: the stored key, whether it writes, the function's name, its arguments, and `Placement::switched` unless
-/// that is 0. Returns the function's first
-/// result.
+/// Arguments: the stored key, whether the function writes, its name, its arguments, and `Placement::switched` unless
+/// that is 0. Returns the function's first result.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy();
     let reply = answer(&args)?;
     call.reply(&reply)
 }
 
-/// What `serve` returns, for a caller in this process.
+/// The implementation of `serve`, also called directly when the caller is in this process.
 pub fn answer(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     let count = reader.array_len()?;
@@ -33,13 +32,14 @@ pub fn answer(args: &[u8]) -> Result<Vec<u8>> {
     super::get()?.run_function((bucket_of_stored(key)?, switched), is_write, run)
 }
 
-/// What a user's program that may write has raised. It may have written before, so nobody may run it again by himself.
+/// Converts a retryable error of a user's writing function to `Unknown`. The function may already have written, so it
+/// must not be retried automatically.
 pub fn begun(error: Error) -> Error {
     if !error.code.is_retryable() {
         return error;
     }
     let message = format!("{}: {}, after the function had begun", error.code.name(), error.message);
-    Error::new(Code::Unknown, message).with_hint("read what became of it before trying again")
+    Error::new(Code::Unknown, message).with_hint("check whether its changes were applied before trying again")
 }
 
 impl Storage {
@@ -55,7 +55,7 @@ impl Storage {
         let _tracked = drain::track(Work::Program);
         self.look_at_lease();
         super::relocating::check_call(switched)?;
-        // Which tables a function uses is not known.
+        // The tables that a function uses are unknown, so all must be available.
         if !self.serves_all() {
             return Err(Error::new(Code::NotReady, "a table of this instance is being emptied"));
         }

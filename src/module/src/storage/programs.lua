@@ -7,17 +7,17 @@ local pickle = require('pickle')
 
 local programs = {}
 
---- What a procedure may return.
-local ANSWER_MIB_MAX = 64
---- An answer is converted in slices of about this many values, or bytes of MessagePack.
+--- Maximum size of a procedure's result.
+local RESULT_MIB_MAX = 64
+--- A result is converted in slices of about this many values, or bytes of MessagePack.
 local SLICE_VALUES, SLICE_BYTES = 5000, 64 * 1024
 
---- Makes the body a function of its parameters, which are its locals. Without a sandbox's key it is only checked.
+--- Compiles the body into a function whose parameters are locals. Without a sandbox key it only checks the syntax.
 function programs.compile(key, name, parameters, text)
     parameters = msgpack.decode(parameters)
     for _, parameter in ipairs(parameters) do
         if not parameter:match('^[%a_][%w_]*$') or loadstring('local ' .. parameter) == nil then
-            script.raise('SYNTAX', 'parameter "%s" can not be a local of Lua: give it another name', parameter)
+            script.raise('SYNTAX', 'parameter "%s" is not a valid Lua variable name: give it another name', parameter)
         end
     end
     local locals = #parameters > 0 and ('local %s = ... '):format(table.concat(parameters, ', ')) or ''
@@ -27,13 +27,13 @@ function programs.compile(key, name, parameters, text)
 end
 
 local function bounded(value)
-    if type(value) == 'string' and #value > ANSWER_MIB_MAX * 2 ^ 20 then
-        script.raise('LIMIT_EXCEEDED', 'it ran, and returned more than %d MiB (hint: return less)', ANSWER_MIB_MAX)
+    if type(value) == 'string' and #value > RESULT_MIB_MAX * 2 ^ 20 then
+        script.raise('LIMIT_EXCEEDED', 'it ran, and returned more than %d MiB (hint: return less)', RESULT_MIB_MAX)
     end
     return value
 end
 
---- Whether a table has values under names only, which would all be lost if it were read as an array.
+--- Whether a table has only string keys, so that all its values would be lost if it were read as an array.
 local function is_map(value, width)
     for i = 1, width do
         if type(value[i]) ~= 'nil' then
@@ -52,7 +52,7 @@ local function packed_rows(rows, width, pause)
     local values = setmetatable({}, {__serialize = 'seq'})
     for i, row in ipairs(rows) do
         if type(row) ~= 'table' and not box.tuple.is(row) or is_map(row, width) then
-            error(('row %d of the answer is no array (hint: list its values in the order of the columns)'):format(i), 0)
+            error(('row %d of the result is not an array (hint: list its values in column order)'):format(i), 0)
         end
         for column = 1, width do
             local value = row[column]
@@ -66,7 +66,7 @@ local function packed_rows(rows, width, pause)
     return '\xdd' .. pickle.pack('N', #parts) .. table.concat(parts)
 end
 
---- The MessagePack of one row with the JSON of a value. It calls no code of the user's.
+--- Encodes one row that holds a value as JSON. Calls no user code.
 local json_row = own.uninterrupted(function(bytes, pause)
     return msgpack.encode({{json.of_msgpack(bytes, pause, SLICE_VALUES)}})
 end)
@@ -82,7 +82,7 @@ local function packed(result, width, pause)
         return msgpack.encode({{msgpack.NULL}})
     end
     local bytes = msgpack.encode(result)
-    return #bytes > ANSWER_MIB_MAX * 2 ^ 20 and bytes or json_row(bytes, #bytes > SLICE_BYTES and pause or nil)
+    return #bytes > RESULT_MIB_MAX * 2 ^ 20 and bytes or json_row(bytes, #bytes > SLICE_BYTES and pause or nil)
 end
 
 --- Calls a function by its global name, which may have dots. Returns nothing when there is no such function.
@@ -96,12 +96,12 @@ function programs.global(name, args)
     end
 end
 
---- Runs a procedure. Returns its answer as rows of this width, or with 0 as one value in JSON.
+--- Runs a procedure. Returns its result as rows of `width` columns, or as one JSON value if `width` is 0.
 function programs.run(key, args, width, may_yield)
     local result = bounded((sandbox.run(sandbox.get(key).program, key, script.unpack(args))))
     local is_packed, bytes = pcall(packed, result, width, may_yield and yield)
     if not is_packed then
-        error('what it returned can not be sent: ' .. tostring(bytes), 0)
+        error('its result cannot be encoded: ' .. tostring(bytes), 0)
     end
     return bounded(bytes)
 end

@@ -35,7 +35,8 @@ impl Drop for Body {
 }
 
 thread_local! {
-    /// The newest version of each procedure that was called. Never dropped: Lua is gone when the thread ends.
+    /// The newest version of each procedure that was called. Never dropped: Lua is already closed when the thread
+    /// exits.
     static BODIES: &'static RefCell<BTreeMap<String, Rc<Body>>> = Box::leak(Box::default());
 }
 
@@ -45,8 +46,8 @@ fn bodies() -> &'static RefCell<BTreeMap<String, Rc<Body>>> {
 
 /// Runs a function by its global name, with a MessagePack array of arguments. May yield.
 ///
-/// Errors: `NoSuchFunction`; `LimitExceeded` for arguments that nest too deep; `Procedure` with what it raised. An error of
-/// ours that it passes on keeps its code.
+/// Errors: `NoSuchFunction`; `LimitExceeded` for arguments that nest too deep; `Procedure` with the error that it
+/// raised. A picodata error that it rethrows keeps its code.
 pub fn global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     nested::check_depth(args)?;
     match LUA.call(c"global", &[name.into(), Arg::Bytes(args)]) {
@@ -59,7 +60,7 @@ pub fn global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// A result of Lua as all connectors can read it.
+/// Converts strings with invalid UTF-8 in a Lua result to binary, so that all connectors can read it.
 pub fn for_clients(result: Vec<u8>) -> Vec<u8> {
     match nested::invalid_text_as_binary(&result) {
         Cow::Owned(converted) => converted,
@@ -96,7 +97,7 @@ fn body_of(routine: &Routine) -> Result<Rc<Body>> {
     Ok(body)
 }
 
-/// Lets the sandboxes of procedures end that were replaced or dropped. Does not yield.
+/// Releases the sandboxes of procedures that were replaced or dropped. Does not yield.
 pub fn on_change(state: &State) {
     let is_current =
         |name: &String, body: &Body| state.schema.routines.get(name).is_some_and(|now| now.version == body.version);
@@ -113,14 +114,15 @@ pub fn reset(group: Group) -> Option<String> {
     removed.map(|(name, _)| name)
 }
 
-/// The number of columns in the answer; 0 when that is one value as JSON.
+/// The number of columns in the result; 0 when the result is one JSON value.
 fn width_of(routine: &Routine) -> Arg<'static> {
     Arg::Number(if let Returns::Rows(columns) = &routine.returns { columns.len() as u64 } else { 0 })
 }
 
 /// Runs a procedure on this fiber, within the transaction of a task, and returns its rows.
 ///
-/// Errors: as `global`; `Syntax`; `LimitExceeded` when it kept all others waiting, or took or returned too much.
+/// Errors: as `global`; `Syntax`; `LimitExceeded` when it ran too long without yielding, used too much memory or
+/// returned too much.
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
     let body = body_of(routine)?;
     let args = [Arg::Number(body.group.0), Arg::Bytes(args), width_of(routine), Arg::Nil];
@@ -128,10 +130,10 @@ pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
     rows.map_err(|raised| named(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 
-/// The same on a fiber of its own, with the rights of a role.
+/// Like `run`, but on a new fiber and with the privileges of a role.
 ///
 /// Errors: as `run`; `Unknown` when it was interrupted at the deadline or because this fiber was cancelled; `NotReady`
-/// when Lua had no room for it to begin.
+/// when Lua had too little free memory to start it.
 pub fn run_apart(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     lua_memory::await_room(deadline)?;
     let body = body_of(routine)?;
@@ -143,8 +145,8 @@ pub fn run_apart(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadlin
     rows.map_err(|raised| super::procedure::begun(named(raised, format_args!("procedure \"{}\"", routine.name)).error))
 }
 
-/// Puts the name of a program before what it raised by itself, or was ended for. An error with the application's own code
-/// stays as it was raised.
+/// Prefixes the program's name to an error that it raised or was interrupted with. An error with an application-defined
+/// code is left unchanged.
 pub fn named(raised: Raised, program: impl std::fmt::Display) -> Raised {
     match raised.error.code {
         _ if raised.error.own_number.is_some() => raised,

@@ -1,5 +1,5 @@
-//! The storage during a relocation: which tuples leave, which are copies that nobody may see, and the seal under which
-//! the last changes are sent.
+//! The storage's part in a relocation: decides which tuples change tier and which are hidden copies, and seals the
+//! tables (blocks access) while the last changes are sent.
 
 use super::Storage;
 use crate::host::Deadline;
@@ -12,7 +12,7 @@ use model::{BucketId, Code, Error, Result, Tiering};
 use std::cell::Cell;
 use tasks::Task;
 
-/// Functions are refused first: those that run may still want the tables.
+/// The two steps of sealing. Function calls are rejected first, because running functions may still need the tables.
 #[derive(Clone, Copy, PartialEq)]
 enum Seal {
     Functions,
@@ -23,7 +23,7 @@ thread_local! {
     static SEAL: Cell<Option<(Stage, Seal)>> = const { Cell::new(None) };
 }
 
-/// The buckets of a stored tuple by the present tiering and by the shadow, if they differ.
+/// Returns a stored tuple's buckets under the present and the shadow tiering, if they differ.
 pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     let both = |of: &Layout, bucket: &dyn Fn(&Tiering) -> Result<BucketId>| {
         let (shadow, present) = (of.table.location.shadow.as_ref()?, of.table.location.present.as_ref()?);
@@ -34,7 +34,7 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     }
     let (task, state, tables) = (Task::from_tuple(tuple).ok()?, node::get().ok()?.state(), super::get().ok()?.tables());
     let (table, key) = match task.state {
-        // It has the key of its destination, and is delivered from where it is.
+        // An outgoing task has the key of its destination, and is delivered from its current bucket.
         tasks::State::Outgoing => return None,
         tasks::State::Cursor => state.place_of(state.programs.schedules.get(&task.name)?)?,
         _ => task.place()?,
@@ -43,17 +43,17 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     both(of, &|tiering| Ok(sharding::bucket_in(RowWriter::new(of, 0).tier_of_key(tiering, key)?, task.home as u64)))
 }
 
-/// The bucket that a tuple leaves for.
+/// The bucket that a tuple is relocated to; None if it stays or is itself a copy.
 pub fn destination(layout: &Layout, tuple: &[u8]) -> Option<BucketId> {
     buckets(layout, tuple).filter(|(present, _)| bucket_of_stored(tuple) == Ok(*present)).map(|(_, next)| next)
 }
 
-/// `Layout::hides` for the table of tasks, whose rows go with those of their keys.
+/// `Layout::hides` for the task table: a task is relocated together with the row of its key.
 pub(super) fn hides_task(layout: &Layout, tuple: &[u8]) -> bool {
     buckets(layout, tuple).is_some_and(|(_, shadow)| bucket_of_stored(tuple) == Ok(shadow))
 }
 
-/// Only the catalog lifts a seal: until it has gone on, the rows may change their tier at any moment.
+/// Lifts the seal once the catalog has left the sealed stage. Until then the rows may change tier at any time.
 pub(super) fn install(state: &State) {
     let stage = state.placement.relocation.as_ref().map(|relocation| relocation.stage());
     SEAL.set(SEAL.get().filter(|(sealed, _)| Some(*sealed) == stage));
@@ -82,7 +82,7 @@ pub(super) fn check_call(switched: u64) -> Result<()> {
 }
 
 impl Storage {
-    /// Stops serving the relocating tables in the catalog's present stage, and waits for the writes under way.
+    /// Stops serving the relocating tables for this stage of the relocation, and waits for the writes in flight.
     ///
     /// Errors: `Timeout`.
     pub fn seal(&self, stage: Stage, deadline: Deadline) -> Result<()> {

@@ -17,36 +17,37 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A running scan. It belongs to the tx thread; dropping it closes it, and lets the rows of buckets that left go.
+/// A running scan, owned by the tx thread. Dropping it closes it, and allows the rows of moved buckets to be deleted.
 pub struct ScanCursor {
     storage: &'static Storage,
-    /// The definition that the rows are read by.
+    /// The table definition used to read the rows.
     table: Arc<Table>,
     scan: MomentScan,
     walk: BoxWalk,
-    /// Where it is in the table's columnar copy, as long as it goes by that.
+    /// The position in the table's columnar copy, while the scan uses the copy.
     place: Option<Place>,
-    /// Positions of the columns that it is for.
+    /// Positions of the requested columns.
     columns: Vec<usize>,
     reading: Option<Reading>,
-    /// The number of its rows, when that is all that is wanted and Tarantool knows it.
+    /// The row count, when only that is requested and Tarantool knows it.
     counted: Option<usize>,
     bytes_last: usize,
 }
 
 impl ScanCursor {
-    /// The next slice of some thousand tuples, perhaps of none, and whether there may be more. Does not yield for
-    /// memtx.
+    /// Returns the next slice of up to a few thousand tuples (possibly empty), and whether there may be more. Does not
+    /// yield for memtx.
     ///
-    /// Errors: `NoMaster` when another master may have taken over meanwhile; `Conflict` when the snapshot can not be
-    /// seen any more; `SchemaChanged` when that is so because the table is gone, or when it is another by now, whose
-    /// rows this scan would misread; what Tarantool says.
+    /// Errors: `NoMaster` when another master may have taken over; `Conflict` when the read view is no longer valid;
+    /// `SchemaChanged` when the table was dropped, or altered so that this scan would misread its rows; any Tarantool
+    /// error.
     pub fn next_slice(&mut self) -> Result<(TupleBatch, bool)> {
         if self.reading.is_some() && !lease::holds() {
-            return Err(Error::new(Code::NoMaster, "this master does not hear from the Raft leader any more"));
+            return Err(Error::new(Code::NoMaster, "this master has lost contact with the Raft leader"));
         }
         if let Err(error) = self.storage.check_definition(&self.table) {
-            // The snapshot outlasts a relocation, which the columnar copy does not. Tasks are told apart by the present catalog.
+            // The read view survives a relocation, but the columnar copy does not. Scans of the task table do not
+            // either: the current catalog decides which tasks are hidden.
             let served = self.storage.served();
             served
                 .get(self.table.id)
@@ -76,11 +77,11 @@ impl ScanCursor {
 }
 
 impl Storage {
-    /// Opens a scan that sees a snapshot. The rows of its buckets stay until it is dropped, wherever the buckets go
-    /// meanwhile.
+    /// Opens a scan on a read view. The rows of its buckets are kept until the scan is dropped, even if the buckets
+    /// move.
     ///
-    /// Errors: `WrongBucket`, `NoMaster`, `NoSuchIndex`, `SchemaChanged` when the table is not here.
-    pub fn open_scan(&'static self, request: &ScanRequest, moment: Rc<RefCell<Moment>>) -> Result<ScanCursor> {
+    /// Errors: `WrongBucket`, `NoMaster`, `NoSuchIndex`, `SchemaChanged` when the table is not served here.
+    pub fn open_scan(&'static self, request: &ScanRequest, view: Rc<RefCell<Moment>>) -> Result<ScanCursor> {
         let id = request.table.id;
         let layout = self.check_definition(&request.table)?;
         super::relocating::check_open(&layout)?;
@@ -88,7 +89,7 @@ impl Storage {
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
         let reading = if layout.is_sharded() { Some(self.begin_scan(&buckets)?) } else { None };
-        let counted = self.count_at_once(request, &layout, &buckets, &moment.borrow())?;
+        let counted = self.count_at_once(request, &layout, &buckets, &view.borrow())?;
         let yields = request.table.engine == Engine::Vinyl;
         let slices = SliceRequest {
             index: request.index,
@@ -98,7 +99,7 @@ impl Storage {
             rows_max: request.rows_max,
             layout: Arc::clone(&layout),
         };
-        let scan = MomentScan::new(moment, slices, yields)?;
+        let scan = MomentScan::new(view, slices, yields)?;
         let goes_by_copy = scan.is_full() && counted.is_none() && !layout.table.is_relocating();
         let place = if goes_by_copy { columns::begin(&layout, &buckets)? } else { None };
         Ok(ScanCursor {
@@ -114,23 +115,23 @@ impl Storage {
         })
     }
 
-    /// The number of rows of a scan that wants no more, if it is that of all rows which the space holds.
+    /// Returns the size of the space, if the scan only counts rows and covers all rows of the space.
     fn count_at_once(
         &self,
         request: &ScanRequest,
         layout: &Layout,
         buckets: &[BucketRange],
-        moment: &Moment,
+        view: &Moment,
     ) -> Result<Option<usize>> {
         let is_open = request.index == 0 && matches!(&request.ranges[..], [range] if *range == KeyRange::default());
         let id = layout.table.id;
-        if !request.count_only || !is_open || !self.holds_only(layout, buckets) || moment.has_changes(id) {
+        if !request.count_only || !is_open || !self.holds_only(layout, buckets) || view.has_changes(id) {
             return Ok(None);
         }
         Space(id).len(0).map(Some)
     }
 
-    /// The table as this instance has it, if it is the definition that a statement was planned on.
+    /// Returns the table's local layout, if it matches the definition that the statement was planned on.
     fn check_definition(&self, table: &Table) -> Result<Arc<Layout>> {
         match self.served().get(table.id) {
             Some(layout) if layout.table.version == table.version => Ok(Arc::clone(layout)),
@@ -142,9 +143,9 @@ impl Storage {
         }
     }
 
-    /// About how many rows of a table this instance holds.
+    /// The approximate number of a table's rows on this instance.
     ///
-    /// Errors: what Tarantool says, when the space is not here.
+    /// Errors: Tarantool's error when the space does not exist.
     pub fn row_count(&self, table: model::TableId) -> Result<u64> {
         Space(table).len(0).map(|len| len as u64)
     }
@@ -156,7 +157,7 @@ fn range(layout: &Layout, index: u32, range: &KeyRange) -> Result<SliceRange> {
     Ok(SliceRange { lower, upper, bucket: range.bucket })
 }
 
-/// A bound on a prefix of the index's columns; `operators` are those for an inclusive and an exclusive one.
+/// Converts a bound on a prefix of the index's columns. `operators` are for an inclusive and an exclusive bound.
 fn condition(
     layout: &Layout,
     index: u32,

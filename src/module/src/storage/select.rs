@@ -45,9 +45,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 impl Storage {
-    /// Finds rows in these buckets (sorted; of no meaning for a global table). May yield.
+    /// Finds rows in these buckets, which must be sorted and are ignored for a global table. May yield.
     ///
-    /// Errors: `NoMaster`, `WrongBucket`, `SchemaChanged`, `LimitExceeded`, `Cancelled`, and what Tarantool says.
+    /// Errors: `NoMaster`, `WrongBucket`, `SchemaChanged`, `LimitExceeded`, `Cancelled`, and any Tarantool error.
     pub fn select(
         &'static self,
         layout: &Layout,
@@ -59,7 +59,7 @@ impl Storage {
         let before = self.generation(id).ok_or_else(|| self.served().why_not(id))?;
         let served = self.served();
         served.check_present(layout)?;
-        // Which rows are hidden is the present layout's to say.
+        // The current layout decides which rows are hidden.
         let present = served.layout(id).ok_or_else(|| served.why_not(id))?;
         check_location(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
@@ -70,8 +70,8 @@ impl Storage {
             let walk = &mut BoxWalk::new(id, selection.index);
             find(walk, layout, selection, buckets, count_only)?
         };
-        // An iterator ends without an error where its index is emptied or dropped. Replicas may see that before the
-        // catalog says so.
+        // An iterator ends without an error when its index is emptied or dropped. On a replica that can happen before
+        // the catalog changes.
         if self.generation(id) != Some(before) || !spaces::has_index(id, selection.index)? {
             let message = format!("table \"{}\" was changed while it was read", layout.table.name);
             return Err(Error::new(Code::SchemaChanged, message));
@@ -82,7 +82,7 @@ impl Storage {
         Ok(found)
     }
 
-    /// Whether the rows wanted are all rows that the space holds, so that Tarantool knows their number.
+    /// Whether the selection covers all rows of the space, so that Tarantool knows their number.
     fn is_whole(&self, layout: &Layout, selection: &Selection, buckets: &[BucketRange]) -> bool {
         let all = Selection::default();
         let is_open = *selection == all || *selection == Selection { descending: true, ..all };
@@ -95,7 +95,7 @@ impl Storage {
         is_exact && (!layout.is_sharded() || (!self.has_strays() && self.guard.borrow().are_all_readable(buckets)))
     }
 
-    /// Lists a scan of these buckets until the answer is dropped.
+    /// Registers a scan of these buckets until the result is dropped.
     pub(super) fn begin_scan(&'static self, buckets: &[BucketRange]) -> Result<Reading> {
         self.look_at_lease();
         let id = self.guard.borrow_mut().begin_scan(buckets, false)?;
@@ -103,7 +103,7 @@ impl Storage {
     }
 }
 
-/// A scan in the guard's list.
+/// A scan's registration in the bucket guard, removed on drop.
 pub(super) struct Reading {
     storage: &'static Storage,
     id: crud::guard::ScanId,
@@ -116,7 +116,7 @@ impl Drop for Reading {
     }
 }
 
-/// Writes ranges as they travel.
+/// Encodes bucket ranges as `[first, last, first, last, ...]`.
 pub fn write_ranges(ranges: &[BucketRange], out: &mut Vec<u8>) {
     msgpack::write_array_len(out, ranges.len() * 2);
     for range in ranges {
@@ -125,11 +125,11 @@ pub fn write_ranges(ranges: &[BucketRange], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads them.
+/// Decodes the output of `write_ranges`.
 ///
-/// Errors: `Argument` when they are none.
+/// Errors: `Argument` for an invalid bucket number.
 fn read_ranges(reader: &mut Reader<'_>) -> Result<Vec<BucketRange>> {
-    let wrong = |_| Error::new(Code::Argument, "a bucket is a number");
+    let wrong = |_| Error::new(Code::Argument, "a bucket id is out of range");
     let len = reader.array_len()? / 2;
     let mut ranges = Vec::with_capacity(len);
     for _ in 0..len {

@@ -1,5 +1,5 @@
-//! Box spaces and indexes made from table definitions, by rows of Tarantool's own catalogue. Everything here may be
-//! done twice: what is there already is left as it is.
+//! Creates, alters and drops box spaces and indexes from table definitions, by writing to Tarantool's system spaces.
+//! Every function is idempotent.
 //!
 //! Space ids are table ids, index ids those of the catalog. A sharded table's first field is the bucket.
 
@@ -14,24 +14,24 @@ use model::{Code, Engine, Error, Index, Result, Table, TableId};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// Tarantool's catalogue of spaces.
+/// Tarantool's `_space`.
 const SPACE: Space = Space(280);
-/// Tarantool's catalogue of indexes.
+/// Tarantool's `_index`.
 const INDEX: Space = Space(288);
-/// Tarantool's record of truncations.
+/// Tarantool's `_truncate`.
 const TRUNCATE: Space = Space(330);
-/// Tarantool's number of the user `admin`, who owns what we make.
+/// Tarantool's id of the user `admin`, who owns picodata's spaces.
 const ADMIN: u64 = 1;
 /// Tarantool's replication group of rows that stay on their instance.
 const LOCAL_GROUP: u64 = 1;
-/// Fields of the rows of these catalogues.
+/// Field numbers in `_space` and `_index`.
 const NAME: usize = 2;
 const INDEX_PARTS: usize = 5;
 const SPACE_FORMAT: usize = 6;
 
-/// Whether the space and all indexes of the table are here.
+/// Whether the table's space and all its indexes exist.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_made(table: &Table) -> Result<bool> {
     if find_space(table.id)?.is_none() || !has_index(table.id, 0)? {
         return Ok(false);
@@ -44,9 +44,9 @@ pub fn is_made(table: &Table) -> Result<bool> {
     Ok(true)
 }
 
-/// Whether the space is here and finished, with the unique indexes that the definition says and no others.
+/// Whether the space exists and has exactly the unique indexes of the definition, fully built.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Eq, &key(&[table.id.into()]))?;
     let (mut wanted, mut row, mut has_primary) = (0, Vec::new(), false);
@@ -58,7 +58,7 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
             _ if is_unique => return Ok(false),
             _ => {}
         }
-        // Its row is there while it is still being built.
+        // An index has a row in `_index` while it is still being built.
         if is_unique && Space(table.id).len(index).is_err() {
             return Ok(false);
         }
@@ -67,9 +67,9 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
     Ok(has_primary && wanted == table.indexes.iter().filter(|index| index.unique).count())
 }
 
-/// Whether the space and its indexes take NULL wherever the definition does.
+/// Whether the space and its indexes allow NULL wherever the definition does.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn takes_nulls_of(table: &Table) -> Result<bool> {
     let takes_nulls = |row: &[u8], at: usize| {
         let fields = field_of(row, at).and_then(|list| rmp_serde::from_slice::<Vec<Field>>(list).ok());
@@ -82,7 +82,7 @@ pub fn takes_nulls_of(table: &Table) -> Result<bool> {
     Ok(in_space && index_rows(table.id)?.values().all(|index| takes_nulls(index, INDEX_PARTS)))
 }
 
-/// A field of a space's format, or a part of an index, which says the field's number.
+/// A field of a space's format, or a part of an index. Only a part has `field`.
 #[derive(Deserialize)]
 struct Field {
     field: Option<usize>,
@@ -90,17 +90,17 @@ struct Field {
     is_nullable: bool,
 }
 
-/// Whether an index is here and unique.
+/// Whether an index exists and is unique.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_unique(table: TableId, index: u32) -> Result<bool> {
     let row = INDEX.get(0, &key(&[table.into(), index.into()]))?;
     row.map_or(Ok(false), |row| uniqueness(&row.to_vec()).map(|(_, is_unique)| is_unique))
 }
 
-/// The id of an index, and whether it is unique, in its row.
+/// Reads the index id and the `unique` option from a row of `_index`.
 fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
-    let broken = |_| Error::new(Code::Corrupted, "a row of Tarantool's _index can not be read");
+    let broken = |_| Error::new(Code::Corrupted, "a row of Tarantool's _index cannot be read");
     let mut reader = Reader::new(row);
     reader.array_len().map_err(broken)?;
     reader.skip().map_err(broken)?;
@@ -113,20 +113,20 @@ fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
         }
         reader.skip().map_err(broken)?;
     }
-    // What Tarantool takes where nothing is said.
+    // Tarantool's default.
     Ok((index, true))
 }
 
-/// Whether the space and all indexes of the table are here, in the form that the definition says.
+/// Whether the table's space and all its indexes exist, and the space matches the definition.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_as_defined(table: &Table) -> Result<bool> {
     Ok(is_made(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
 }
 
-/// Brings the name and the format of the table's space in line with its definition, if the space is here.
+/// Updates the name and format of the table's space from its definition, if the space exists.
 ///
-/// Errors: what Tarantool says; it looks at the rows where the new format asks for more.
+/// Errors: any Tarantool error. Tarantool checks the rows if the new format is stricter.
 pub fn align(table: &Table) -> Result<()> {
     let wanted = space_row(table);
     match find_space(table.id)? {
@@ -135,11 +135,11 @@ pub fn align(table: &Table) -> Result<()> {
     }
 }
 
-/// Makes the space with all its indexes, or those indexes that are missing or differ. An index on rows that are there is built
-/// now, which takes its time and may yield.
+/// Creates the space with all its indexes, or only the indexes that are missing or differ. An index on existing rows is
+/// built now, which may take long and yield.
 ///
 /// Errors: `AlreadyExists` when another table's space has the id or the name, `DuplicateKey` when a unique index finds
-/// equal rows, and what Tarantool says.
+/// equal rows, and any Tarantool error.
 pub fn make(table: &Table) -> Result<()> {
     match find_space(table.id)? {
         Some(space) if name_of(&space)? == table.name => {}
@@ -164,22 +164,22 @@ pub fn make(table: &Table) -> Result<()> {
     truncation::remember(table.id)
 }
 
-/// Writes the row of an index to Tarantool's catalogue, which builds the index if need be. May yield.
+/// Writes a row to `_index`, which builds the index if necessary. May yield.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub(super) fn put_index(row: &[u8]) -> Result<()> {
     INDEX.replace(row).map(drop)
 }
 
-/// Gives the spaces that are here the names of their tables. A name that Tarantool refuses does not stop the others.
+/// Renames existing spaces after their tables. A name that Tarantool rejects does not stop the other renames.
 ///
 /// Errors: the first that Tarantool reports.
 pub fn rename_spaces<'t>(tables: impl Iterator<Item = &'t Table>) -> Result<()> {
     rename(SPACE, tables.map(|table| (vec![table.id.into()], table.name.as_str())))
 }
 
-/// Sets the names in rows of a catalogue, by their keys.
-fn rename<'n>(catalogue: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>) -> Result<()> {
+/// Sets the names in rows of `_space` or `_index`, given their keys.
+fn rename<'n>(system_space: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>) -> Result<()> {
     let set_name = |ids: &[u64], name: &str| {
         let mut operations = Vec::new();
         msgpack::write_array_len(&mut operations, 1);
@@ -187,17 +187,17 @@ fn rename<'n>(catalogue: Space, names: impl Iterator<Item = (Vec<u64>, &'n str)>
         msgpack::write_str(&mut operations, "=");
         msgpack::write_uint(&mut operations, NAME as u64);
         msgpack::write_str(&mut operations, name);
-        catalogue.update(0, &key(ids), &operations, 0).map(drop)
+        system_space.update(0, &key(ids), &operations, 0).map(drop)
     };
     let mut renamed = Vec::new();
     for (ids, name) in names {
-        if let Some(row) = catalogue.get(0, &key(&ids))?
+        if let Some(row) = system_space.get(0, &key(&ids))?
             && name_of(&row.to_vec())? != name
         {
             renamed.push((ids, name));
         }
     }
-    // Two may have changed names.
+    // Use temporary names first: two objects may have swapped names.
     renamed.iter().skip(1).try_for_each(|(ids, _)| set_name(ids, &format!("_pico_renamed_{ids:?}")))?;
     let results: Vec<Result<()>> = renamed.iter().map(|(ids, name)| set_name(ids, name)).collect();
     results.into_iter().collect()
@@ -213,9 +213,9 @@ fn make_all(table: &Table) -> Result<()> {
     transaction.commit()
 }
 
-/// Whether a space was made for a table, and not by somebody's hand. Older builds left no marks.
+/// Whether a space was created for a table rather than by hand. Older builds wrote no truncation marks.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_of_table(space: TableId) -> Result<bool> {
     let mut bucket = Vec::new();
     write_field(&mut bucket, BUCKET_FIELD, "unsigned", false);
@@ -224,16 +224,16 @@ pub fn is_of_table(space: TableId) -> Result<bool> {
     Ok(truncation::mark(space).is_some() || find_space(space)?.is_some_and(has_buckets))
 }
 
-/// Whether the table's rows were on this replicaset and are gone with their space, and no TRUNCATE has accepted that.
+/// Whether the table's space existed on this replicaset and is now missing, and no TRUNCATE has accepted the loss.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn is_lost(table: TableId, truncated: Option<SchemaId>) -> Result<bool> {
     Ok(!has_index(table, 0)? && truncation::mark(table).is_some_and(|seen| seen >= truncated.unwrap_or(0)))
 }
 
 /// All indexes, as (space, index), of the spaces from this id on.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn made_indexes(first: TableId) -> Result<Vec<(TableId, u32)>> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Ge, &key(&[first.into()]))?;
     let (mut made, mut row) = (Vec::new(), Vec::new());
@@ -249,14 +249,14 @@ pub fn made_indexes(first: TableId) -> Result<Vec<(TableId, u32)>> {
 
 /// Drops one secondary index.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn drop_index(table: TableId, index: u32) -> Result<()> {
     INDEX.delete(0, &key(&[table.into(), index.into()])).map(drop)
 }
 
 /// Drops the space with its rows and indexes.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn drop_space(table: TableId) -> Result<()> {
     if find_space(table)?.is_none() {
         return Ok(());
@@ -271,12 +271,13 @@ pub fn drop_space(table: TableId) -> Result<()> {
     transaction.commit()
 }
 
-/// The row of Tarantool's catalogue for a space.
+/// Returns a space's row in `_space`.
 pub fn find_space(table: TableId) -> Result<Option<Vec<u8>>> {
     Ok(SPACE.get(0, &key(&[table.into()]))?.map(|tuple| tuple.to_vec()))
 }
 
-/// A replica's spaces and its catalog follow a change at different times: what it misses meanwhile is worth waiting for.
+/// Converts a missing space or index to the retryable `SchemaChanged`: a replica's spaces and its catalog apply a
+/// change at different times.
 pub fn out_of_step(error: Error) -> Error {
     match error.code {
         Code::NoSuchTable | Code::NoSuchIndex => Error { code: Code::SchemaChanged, ..error },
@@ -284,16 +285,16 @@ pub fn out_of_step(error: Error) -> Error {
     }
 }
 
-/// Whether an index is here.
+/// Whether an index exists.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn has_index(table: TableId, index: u32) -> Result<bool> {
     Ok(INDEX.get(0, &key(&[table.into(), index.into()]))?.is_some())
 }
 
-/// The rows that Tarantool's catalogue has for the indexes of a space, by their ids.
+/// Returns a space's rows in `_index`, by index id.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn index_rows(table: TableId) -> Result<BTreeMap<u32, Vec<u8>>> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Eq, &key(&[table.into()]))?;
     let (mut rows, mut row) = (BTreeMap::new(), Vec::new());
@@ -309,7 +310,7 @@ pub fn index_rows(table: TableId) -> Result<BTreeMap<u32, Vec<u8>>> {
 /// Errors: `Corrupted`.
 pub fn name_of(row: &[u8]) -> Result<&str> {
     let name = field_of(row, NAME).and_then(|field| Reader::new(field).str().ok());
-    name.ok_or_else(|| Error::new(Code::Corrupted, "a row of Tarantool's catalogue can not be read"))
+    name.ok_or_else(|| Error::new(Code::Corrupted, "a row of Tarantool's catalogue cannot be read"))
 }
 
 fn key(parts: &[u64]) -> Vec<u8> {
@@ -327,7 +328,7 @@ pub fn space_row(table: &Table) -> Vec<u8> {
     msgpack::write_uint(&mut out, ADMIN);
     msgpack::write_str(&mut out, &table.name);
     msgpack::write_str(&mut out, table.engine.name());
-    // No number of fields: rows may be older than the last columns. Rows that are written have them all.
+    // No fixed field count: old rows may lack the columns added last. Newly written rows have all columns.
     msgpack::write_uint(&mut out, 0);
     if table.is_global() {
         msgpack::write_map_len(&mut out, 1);
@@ -356,7 +357,7 @@ fn write_field(out: &mut Vec<u8>, name: &str, host_type: &str, is_nullable: bool
     msgpack::write_bool(out, is_nullable);
 }
 
-/// The rows that Tarantool's catalogue should have for the table's indexes, by their ids.
+/// Returns the rows that `_index` should have for the table, by index id.
 pub fn defined_index_rows(table: &Table) -> BTreeMap<u32, Vec<u8>> {
     table.indexes.iter().map(|index| (index.id, index_row(table, index))).chain([(0, primary_row(table))]).collect()
 }

@@ -1,4 +1,4 @@
-//! Box as the crate `crud` wants it: `Store` for the operations of a batch, `Walk` for an index.
+//! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `Walk` for an index.
 
 use super::index_build;
 use super::undo::{self, Before};
@@ -14,17 +14,17 @@ use crud::{Layout, RowWriter};
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
 
-/// The store of one transaction on this instance: its own, or, when `begin` is never called, the caller's.
+/// A store for one local transaction: its own, or the caller's if `begin` is never called.
 #[derive(Default)]
 pub struct BoxStore {
     transaction: Option<Transaction>,
     has_written: bool,
-    /// The rows that were written, where Tarantool must not roll back: see `undo`.
+    /// The old versions of written rows, kept while a native rollback is unsafe: see `undo`.
     undo: Option<Vec<Before>>,
 }
 
 impl Store for BoxStore {
-    /// With the length that `undo` had, if it is kept.
+    /// Tarantool's savepoint, and the length of `undo` if that is kept.
     type Savepoint = (Bookmark, Option<usize>);
 
     fn begin(&mut self) -> Result<()> {
@@ -59,7 +59,7 @@ impl Store for BoxStore {
     }
 
     fn savepoint(&mut self) -> Result<Self::Savepoint> {
-        // The caller's transaction is one of global tables, on memtx.
+        // A caller's transaction writes global tables, which are on memtx.
         if self.transaction.is_none() && self.undo.is_none() && undo::is_needed() {
             self.undo = Some(Vec::new());
         }
@@ -110,16 +110,16 @@ impl Store for BoxStore {
     }
 }
 
-/// How a write names its row.
+/// Identifies the row of a write.
 enum Row<'a> {
     Key(&'a [u8]),
     Tuple(&'a [u8]),
 }
 
 impl BoxStore {
-    /// Notes a row of memtx that is about to be written, if `undo` is kept.
+    /// Saves the old version of a memtx row that is about to be written, if `undo` is kept.
     fn remember(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
-        // Rows of global tables come with the Raft log, which can not wait.
+        // Rows of global tables are applied from the Raft log, which cannot wait for an index build.
         if self.transaction.is_some() {
             index_build::check_unlocked(space)?;
         }
@@ -137,8 +137,8 @@ impl BoxStore {
         Ok(())
     }
 
-    /// Whether there is room for a row. What the cluster's log writes, in a transaction that is not this store's, has
-    /// room of its own.
+    /// Checks that there is enough free memory for a row. Writes applied from the Raft log, in the caller's
+    /// transaction, have their own reserve.
     fn admit(&self, space: TableId, tuple: &[u8]) -> Result<()> {
         if self.transaction.is_none() {
             return Ok(());
@@ -148,9 +148,9 @@ impl BoxStore {
     }
 }
 
-/// An error in the words of tables: Tarantool speaks of spaces and of our name for the primary index.
+/// Rewrites a Tarantool error in terms of tables instead of spaces and the internal name of the primary index.
 fn in_our_words(error: Error) -> Error {
-    // Tarantool 2.6 has these names in single quotes; later versions in double ones, and the row behind them.
+    // Tarantool 2.6 puts these names in single quotes; later versions use double quotes and append the row.
     let mut quoted = error.message.split(['\'', '"']).skip(1).step_by(2);
     match (error.code, quoted.next(), quoted.next()) {
         (Code::DuplicateKey, Some(PRIMARY_INDEX_NAME), Some(table)) => {
@@ -160,7 +160,7 @@ fn in_our_words(error: Error) -> Error {
             error.code,
             format!("table \"{table}\" already has a row with this key of its index \"{index}\""),
         ),
-        // Vinyl has undone the transaction, for another one or a change of the space: the router sends it again.
+        // Vinyl aborted the transaction because of another one or a change of the space: the router retries it.
         (Code::Conflict, ..) => Error { code: Code::NotReady, ..error },
         _ => error,
     }
@@ -173,7 +173,7 @@ fn append(tuple: Option<crate::host::Tuple>, out: &mut Vec<u8>) -> Result<bool> 
     Ok(tuple.is_some())
 }
 
-/// One index of one space.
+/// A cursor over one index of a space.
 pub struct BoxWalk {
     space: Space,
     index: u32,
@@ -186,12 +186,12 @@ impl BoxWalk {
         Self { space: Space(space), index, iterator: None, may_pause: true }
     }
 
-    /// A walk within a transaction, which fails where another one would let other fibers run.
+    /// Creates a cursor for use inside a transaction: it fails instead of yielding.
     pub fn without_pause(space: TableId, index: u32) -> Self {
         Self { may_pause: false, ..Self::new(space, index) }
     }
 
-    /// Errors: `SchemaChanged` when the index is gone, which ends an iterator without an error.
+    /// Errors: `SchemaChanged` when the index was dropped, which ends an iterator without an error.
     pub fn check_index(&self) -> Result<()> {
         let gone = || Error::new(Code::SchemaChanged, "an index was dropped while it was read");
         super::spaces::has_index(self.space.0, self.index)?.then_some(()).ok_or_else(gone)
@@ -222,12 +222,12 @@ impl Walk for BoxWalk {
 
     fn pause(&mut self) -> Result<()> {
         if !self.may_pause {
-            let message = format!("a selection in a transaction looks at fewer than {ROWS_A_TURN} rows");
+            let message = format!("a selection in a transaction must examine fewer than {ROWS_A_TURN} rows");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("narrow it down, or use `first`"));
         }
         fiber::sleep_zero();
         if fiber::is_cancelled() {
-            return Err(Error::new(Code::Cancelled, "cancelled while it read a table"));
+            return Err(Error::new(Code::Cancelled, "cancelled while reading a table"));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
-//! The keys of rows that change while they are copied elsewhere.
+//! Tracks the keys of rows that change while they are being copied to another replicaset.
 //!
-//! A trigger tells of a write before it is committed, and never of its rollback. So a key is *ripe*, and its row worth
-//! reading, only when the writes that were under way with it have ended.
+//! The trigger reports a write before it is committed, and never reports its rollback. So a key is *ready*, and its row
+//! can be read, only after all writes that were in flight with it have ended.
 
 use super::underway::Barrier;
 use super::{Storage, watching};
@@ -13,19 +13,19 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 
-/// Keys that nobody has asked for, beyond which the copy has to begin again.
+/// Maximum number of uncollected keys; beyond it the copy must restart.
 const KEYS_MAX: usize = 1 << 18;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowKey {
     pub table: TableId,
-    /// Of the primary index.
+    /// The key in the primary index.
     pub key: Vec<u8>,
     /// The bucket of the copy.
     pub bucket: BucketId,
 }
 
-/// The bucket of a tuple's copy; None for one that is not copied.
+/// Returns the bucket of a tuple's copy; None if the tuple is not copied.
 pub type Destination = fn(&Layout, &[u8]) -> Option<BucketId>;
 
 pub struct Tracker {
@@ -43,7 +43,7 @@ thread_local! {
 }
 
 impl Tracker {
-    /// Tracks rows in these buckets, of the tables that `watch` names, until it is dropped.
+    /// Creates a tracker for rows in these buckets. It covers the tables passed to `watch`, until it is dropped.
     pub fn new(storage: &'static Storage, buckets: BucketRange, destination: Destination) -> Rc<Self> {
         let (tables, fresh, ripening, has_missed) = Default::default();
         let tracker = Rc::new(Self { storage, buckets, destination, tables, fresh, ripening, has_missed });
@@ -62,27 +62,27 @@ impl Tracker {
         self.storage.underway.barrier(|bucket| self.buckets.contains(bucket))
     }
 
-    /// Waits for the writes that are under way: those from before `watch` were not told.
+    /// Waits for the writes in flight: those that began before `watch` were not reported.
     ///
     /// Errors: `Timeout`.
     pub fn await_writes(&self, deadline: Deadline) -> Result<()> {
         self.storage.pass(&self.barrier(), deadline)
     }
 
-    /// Takes the keys that are ripe; all of them when the caller knows that nothing writes.
+    /// Takes the ready keys, or all keys if the caller knows that writes are closed.
     ///
     /// Errors: `Conflict` when changes were missed.
     pub fn take(&self, is_closed: bool) -> Result<BTreeSet<RowKey>> {
         if self.has_missed.get() {
-            return Err(Error::new(Code::Conflict, "changes could not be kept track of: the copy begins again"));
+            return Err(Error::new(Code::Conflict, "some changes were not tracked: the copy restarts"));
         }
-        let (mut ripening, mut ripe) = (self.ripening.borrow_mut(), BTreeSet::new());
+        let (mut ripening, mut ready) = (self.ripening.borrow_mut(), BTreeSet::new());
         for _ in 0..2 {
             if is_closed || ripening.1.is_passed() {
-                ripe.append(&mut std::mem::replace(&mut *ripening, (self.fresh.take(), self.barrier())).0);
+                ready.append(&mut std::mem::replace(&mut *ripening, (self.fresh.take(), self.barrier())).0);
             }
         }
-        Ok(ripe)
+        Ok(ready)
     }
 
     fn note(&self, table: TableId, tuple: &[u8]) -> Result<()> {
@@ -90,7 +90,7 @@ impl Tracker {
             return Ok(());
         }
         let tables = self.storage.tables();
-        // One that is being dropped takes no writes.
+        // A table that is being dropped accepts no writes.
         let Some(layout) = tables.get(table) else { return Ok(()) };
         let Some(bucket) = (self.destination)(layout, tuple) else { return Ok(()) };
         let mut key = Vec::with_capacity(24);
@@ -107,7 +107,7 @@ impl Drop for Tracker {
     }
 }
 
-/// A row is written or deleted.
+/// Reports a written or deleted row to all trackers.
 pub(super) fn change(table: TableId, tuple: &[u8]) {
     TRACKERS.with_borrow(|all| {
         for tracker in all.iter().filter_map(Weak::upgrade).filter(|tracker| !tracker.has_missed.get()) {

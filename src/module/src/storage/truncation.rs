@@ -1,9 +1,10 @@
-//! Truncations of sharded tables, remembered beside the rows.
+//! Truncation marks: record, next to the rows, the last TRUNCATE that was applied to each table.
 //!
-//! The catalog says which schema change truncated a table last. The space below says which of them the rows of this
-//! replicaset have seen: the mark is written in the transaction that empties the table, and is replicated with it, so
-//! no crash and no change of masters parts the two. A table whose mark is behind the catalog is not served before it is
-//! empty. Every table that the replicaset has had has a mark: that tells a lost space from one that was never made.
+//! The catalog names the schema change that last truncated a table. `_pico_truncations` names the last one applied to
+//! this replicaset's rows. The mark is written in the transaction that empties the table and is replicated with it, so
+//! no crash or failover can separate the two. A table whose mark is behind the catalog is not served until it is
+//! emptied. Every table that the replicaset has had has a mark, which distinguishes a lost space from one that was
+//! never created.
 
 use crate::host::{Space, Transaction, failpoint};
 use crate::local::notes::TRUNCATIONS;
@@ -13,18 +14,18 @@ use model::{Result, TableId};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
-/// What is known of the marks.
+/// A cache of the truncation marks.
 #[derive(Default)]
 pub struct Truncations {
     seen: RefCell<HashMap<TableId, SchemaId>>,
-    /// Tables whose truncation is being committed: their marks can be read already, and may yet be undone.
+    /// Tables whose truncation is being committed: their marks are already visible, but may still be rolled back.
     emptying: RefCell<HashSet<TableId>>,
-    /// How often each table was emptied since the process began, also where that was undone.
+    /// How often each table was emptied since the process started, including truncations that were rolled back.
     emptied: RefCell<HashMap<TableId, u64>>,
 }
 
 impl Truncations {
-    /// Whether the rows of a table have seen its truncation by `change`, or a later one.
+    /// Whether the truncation by `change`, or a later one, was applied to the table's rows.
     pub fn has_seen(&self, table: TableId, change: SchemaId) -> bool {
         let known = self.seen.borrow().get(&table).copied();
         if known.is_some_and(|known| known >= change) {
@@ -38,13 +39,13 @@ impl Truncations {
         seen >= change
     }
 
-    /// The tables whose rows have yet to go, with the truncations that they have not seen.
+    /// The tables that must still be emptied, each with its pending truncation.
     pub fn due(&self, state: &State) -> Vec<(TableId, SchemaId)> {
         let due = state.schema.truncated.iter().filter(|(table, change)| !self.has_seen(**table, **change));
         due.map(|(table, change)| (*table, *change)).collect()
     }
 
-    /// The last truncation that a table's rows have seen, also while it is being committed.
+    /// The last truncation applied to a table's rows, including one that is being committed.
     pub fn latest(&self, table: TableId) -> SchemaId {
         let known = self.seen.borrow().get(&table).copied().filter(|_| self.emptying.borrow().is_empty());
         known.unwrap_or_else(|| seen(table))
@@ -54,14 +55,14 @@ impl Truncations {
         self.emptied.borrow().get(&table).copied().unwrap_or(0)
     }
 
-    /// Notes that all rows of a table are about to go.
+    /// Records that all rows of a table are about to be deleted.
     pub fn count(&self, table: TableId) {
         *self.emptied.borrow_mut().entry(table).or_default() += 1;
     }
 
-    /// Deletes all rows of a table and says that they have seen the truncation. Yields.
+    /// Deletes all rows of a table and writes its truncation mark. Yields.
     ///
-    /// Errors: what Tarantool says.
+    /// Errors: any Tarantool error.
     pub fn empty(&self, table: TableId, change: SchemaId) -> Result<()> {
         self.emptying.borrow_mut().insert(table);
         self.count(table);
@@ -75,26 +76,26 @@ impl Truncations {
     }
 }
 
-/// The last truncation that the rows of a table here have seen; 0 for none.
+/// The last truncation applied to a table's local rows; 0 if none.
 pub fn seen(table: TableId) -> SchemaId {
     mark(table).unwrap_or(0)
 }
 
-/// The same; None for a table that this replicaset has never had.
+/// Like `last_applied`, but None for a table that this replicaset has never had.
 pub fn mark(table: TableId) -> Option<SchemaId> {
     let row = TRUNCATIONS.get(0, &key(table)).ok()??.to_vec();
     let mut reader = Reader::new(&row);
     reader.array_len().and_then(|_| reader.uint()).and_then(|_| reader.uint()).ok()
 }
 
-/// Notes that the replicaset has the table.
+/// Writes an initial mark, which records that the replicaset has the table.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn remember(table: TableId) -> Result<()> {
     if mark(table).is_some() { Ok(()) } else { set_mark(table, 0) }
 }
 
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn set_mark(table: TableId, change: SchemaId) -> Result<()> {
     let mut mark = Vec::with_capacity(16);
     msgpack::write_array_len(&mut mark, 2);
@@ -113,9 +114,9 @@ fn empty(table: TableId, change: SchemaId) -> Result<()> {
     Ok(())
 }
 
-/// Forgets a table that is dropped, inside the caller's transaction.
+/// Deletes the mark of a dropped table, inside the caller's transaction.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn forget(table: TableId) -> Result<()> {
     TRUNCATIONS.delete(0, &key(table)).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Writes that have begun and not ended, for those who have to wait for the earlier ones but not for later ones.
+//! Tracks writes in flight, so that a fiber can wait for those that have already begun without waiting for later ones.
 
 use model::BucketId;
 use std::cell::RefCell;
@@ -9,11 +9,11 @@ pub struct Underway {
     /// Each transaction holds a clone of this; barriers replace it.
     cohort: RefCell<Rc<()>>,
     earlier: RefCell<Vec<Weak<()>>>,
-    /// Users' functions may run for long, so only those of some buckets are waited for.
+    /// Users' functions may run for long, so a barrier waits only for those of selected buckets.
     functions: RefCell<Vec<(BucketId, Weak<()>)>>,
 }
 
-/// What was under way at some time.
+/// The writes that were in flight when the barrier was created.
 #[derive(Default)]
 pub struct Barrier(Vec<Weak<()>>);
 
@@ -24,12 +24,12 @@ impl Barrier {
 }
 
 impl Underway {
-    /// Counts a transaction until the answer is dropped.
+    /// Registers a transaction until the result is dropped.
     pub fn transaction(&self) -> Rc<()> {
         Rc::clone(&self.cohort.borrow())
     }
 
-    /// The same for a function that writes.
+    /// Registers a writing function until the result is dropped.
     pub fn function(&self, bucket: BucketId) -> Rc<()> {
         let (running, mut functions) = (Rc::default(), self.functions.borrow_mut());
         if functions.len() == functions.capacity() {
@@ -39,12 +39,12 @@ impl Underway {
         running
     }
 
-    /// All transactions, and the functions of these buckets.
-    pub fn barrier(&self, of: impl Fn(BucketId) -> bool) -> Barrier {
+    /// Returns a barrier for all running transactions, and for the running functions of the selected buckets.
+    pub fn barrier(&self, is_selected: impl Fn(BucketId) -> bool) -> Barrier {
         let (mut earlier, functions) = (self.earlier.borrow_mut(), self.functions.borrow());
         earlier.push(Rc::downgrade(&self.cohort.take()));
         earlier.retain(|cohort| cohort.strong_count() > 0);
-        let functions = functions.iter().filter(|(bucket, _)| of(*bucket)).map(|(_, function)| function);
+        let functions = functions.iter().filter(|(bucket, _)| is_selected(*bucket)).map(|(_, function)| function);
         Barrier(earlier.iter().chain(functions).cloned().collect())
     }
 }

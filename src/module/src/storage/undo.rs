@@ -1,8 +1,8 @@
-//! Taking writes back while an index is built.
+//! Undoes writes without a rollback while an index is being built.
 //!
-//! Tarantool 2.6 tells a memtx index that is being built of every write, and not of rollbacks: it would keep tuples that
-//! are freed. So meanwhile writes are undone by other writes, which are committed with them. A real rollback costs a
-//! second build: see `index_build`.
+//! Tarantool 2.6 applies every write to a memtx index that is being built, but not rollbacks, so the index would keep
+//! freed tuples. During a build, writes are therefore undone by compensating writes in the same transaction. A real
+//! rollback costs a second build: see `index_build`.
 
 use super::spaces;
 use crate::host::{Space, Tuple, guard, lua, version};
@@ -13,7 +13,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
 thread_local! {
-    /// Indexes that have got their rows in Tarantool's catalogue, and were not seen to be finished.
+    /// Indexes that have a row in `_index` and are not yet known to be built.
     static BEGUN: RefCell<BTreeSet<(TableId, u32)>> = const { RefCell::new(BTreeSet::new()) };
 }
 
@@ -34,7 +34,7 @@ pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
     0
 }
 
-/// Whether an index is being built. Not within a transaction on vinyl: it reads memtx.
+/// Whether an index is being built. Reads memtx, so it must not be called inside a vinyl transaction.
 pub fn is_needed() -> bool {
     let is_unfinished =
         |&(of, index): &(TableId, u32)| spaces::has_index(of, index) == Ok(true) && Space(of).len(index).is_err();
@@ -44,7 +44,7 @@ pub fn is_needed() -> bool {
     })
 }
 
-/// The tables of which an index is being built.
+/// The tables with an index that is being built.
 pub fn tables_in_build() -> Vec<TableId> {
     if is_needed() { BEGUN.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
 }
@@ -57,12 +57,12 @@ pub struct Before {
 }
 
 impl Before {
-    /// Errors: what Tarantool says.
+    /// Errors: any Tarantool error.
     pub fn read(space: Space, key: Vec<u8>) -> Result<Self> {
         Ok(Self { row: space.get(0, &key)?, space, key })
     }
 
-    /// Errors: what Tarantool says.
+    /// Errors: any Tarantool error.
     pub fn restore(self) -> Result<()> {
         match self.row {
             Some(row) => self.space.replace(&row.to_vec()).map(drop),

@@ -1,8 +1,8 @@
-//! What is told of every row that becomes another on this instance, by whatever write: the snapshots of running queries
-//! (`moments`), the columnar copies (`columns`), and rows that move (`tracker`).
+//! Reports every row change on this instance, whoever makes it, to the read views of running queries (`read_views`),
+//! the columnar copies (`columns`) and the trackers of moving rows (`tracker`).
 //!
-//! A trigger of Tarantool is on a table only as long as one of them wants to be told, so writes pay for it only then.
-//! All of it runs on the tx thread.
+//! A table has the Tarantool trigger only while it has subscribers, so writes pay for it only then. Everything here
+//! runs on the tx thread.
 
 use super::{columns, moments, tracker};
 use crate::host::lua as host_lua;
@@ -16,44 +16,45 @@ use std::collections::HashMap;
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
-/// The note that is written only for its position in the log.
+/// The key of a local record that is written only to take a position in the WAL.
 const MARK: &str = "settled";
 
 thread_local! {
-    /// How many snapshots and copies want to be told of each table.
+    /// The number of subscribers of each table.
     static HOLDERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
-    /// Counts the changes of rows that any of them was told of.
+    /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
-    /// The time of the last change whose outcome is not told, and of the last one whose outcome is known all the same.
+    /// The clock of the last change whose rollback would not be reported, and the clock up to which such changes have
+    /// ended.
     static UNSETTLED: Cell<u64> = const { Cell::new(0) };
     static SETTLED: Cell<u64> = const { Cell::new(0) };
     static IS_SETTLING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The time of the last change of any row.
+/// The logical time of the last row change.
 pub fn now() -> u64 {
     CLOCK.get()
 }
 
-/// The changes of this table are told from now on, until `release`.
+/// Subscribes to the changes of a table, until `unsubscribe`.
 ///
-/// Errors: what Tarantool says.
+/// Errors: any Tarantool error.
 pub fn hold(table: TableId) -> Result<()> {
-    if HOLDERS.with_borrow(|holders| !holders.contains_key(&table)) {
+    if HOLDERS.with_borrow(|subscribers| !subscribers.contains_key(&table)) {
         set_trigger("watch_rows", table)?;
     }
-    HOLDERS.with_borrow_mut(|holders| *holders.entry(table).or_default() += 1);
+    HOLDERS.with_borrow_mut(|subscribers| *subscribers.entry(table).or_default() += 1);
     Ok(())
 }
 
-/// Ends one `hold`. Not inside the trigger.
+/// Cancels one `subscribe`. Must not be called inside the trigger.
 pub fn release(table: TableId) {
-    let is_last = HOLDERS.with_borrow_mut(|holders| {
-        let Some(count) = holders.get_mut(&table) else { return false };
+    let is_last = HOLDERS.with_borrow_mut(|subscribers| {
+        let Some(count) = subscribers.get_mut(&table) else { return false };
         *count -= 1;
         let is_last = *count == 0;
         if is_last {
-            holders.remove(&table);
+            subscribers.remove(&table);
         }
         is_last
     });
@@ -69,20 +70,20 @@ fn set_trigger(function: &str, table: TableId) -> Result<()> {
     setup::call(function, &args).map(drop)
 }
 
-/// Whether what is in memory stays, or will be told to `lose`. It is not known of what a foreign transaction wrote
-/// until the log has taken it or not: Tarantool takes it back without calling a trigger.
+/// Whether every change in memory is either final or will be reported to `invalidate` if rolled back. This is not known
+/// for a transaction begun outside picodata until its WAL write ends: Tarantool rolls it back without firing a trigger.
 pub fn is_settled() -> bool {
     SETTLED.get() >= UNSETTLED.get()
 }
 
-/// Notes that changes of foreign transactions may be under way.
+/// Records that transactions begun outside picodata may be in flight.
 pub fn unsettle() {
     UNSETTLED.set(CLOCK.get());
     settle_soon();
 }
 
-/// Finds out what became of them, if no fiber does so already: the log is written in turn, so whatever was written
-/// before a transaction of our own is decided when that is.
+/// Starts a fiber that waits for the outcome of such transactions, unless one is running. The WAL is written in order,
+/// so when a transaction of our own ends, all earlier ones have ended too.
 pub fn settle_soon() {
     if is_settled() || IS_SETTLING.replace(true) {
         return;
@@ -91,7 +92,7 @@ pub fn settle_soon() {
     let is_posted = inbox::post(|| {
         let settle = || {
             if let Err(error) = settle() {
-                log::debug!("what others wrote is not known to be in the log: {error}");
+                log::debug!("could not confirm that external writes are in the log: {error}");
             }
             IS_SETTLING.set(false);
         };
@@ -109,15 +110,15 @@ fn settle() -> Result<()> {
         let until = UNSETTLED.get();
         let transaction = Transaction::begin()?;
         notes::write_number(MARK, until)?;
-        // Also when the log does not take it.
+        // Earlier transactions have ended even if this commit fails.
         let _ = transaction.commit();
         SETTLED.set(until);
     }
     Ok(())
 }
 
-/// The rows of a table went all at once, or changes were taken back without a call of the trigger; None when it is not
-/// known of which table.
+/// Invalidates read views and columnar copies after a truncation, or a rollback that did not fire the trigger. `table`
+/// is None when the table is unknown.
 pub fn lose(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
     moments::lose(table);
@@ -136,19 +137,19 @@ fn changed(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<(
     moments::change(table, old.as_deref(), new.as_deref())
 }
 
-/// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Never raises: the write is not to fail for it.
+/// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Never raises, so that it cannot fail the write.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     // SAFETY: the state is the one that Tarantool passed in; the tuples stay on its stack until this function returns.
     let (table, old, new) = unsafe { (host_lua::uint_arg(l, 1), host_lua::tuple_arg(l, 2), host_lua::tuple_arg(l, 3)) };
-    let told = guard::contain(|| {
+    let notified = guard::contain(|| {
         let table = table.and_then(|table| TableId::try_from(table).ok());
         table.map_or(Ok(()), |table| changed(table, old.as_ref(), new.as_ref()))
     });
-    if let Err(error) = told {
-        log::error!("a running query was not told of a change: {error}");
+    if let Err(error) = notified {
+        log::error!("a running query was not notified of a change: {error}");
         lose(None);
     }
     0
@@ -161,7 +162,7 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
 pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     let tuple = unsafe { host_lua::tuple_arg(l, 2) };
-    let told = guard::contain(|| {
+    let notified = guard::contain(|| {
         let Some(bytes) = tuple.as_ref().map(Tuple::to_vec) else { return Ok(()) };
         let mut reader = Reader::new(&bytes);
         reader.array_len()?;
@@ -169,8 +170,8 @@ pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
         unsettle();
         Ok(())
     });
-    if let Err(error) = told {
-        log::error!("running queries were not told of a truncation: {error}");
+    if let Err(error) = notified {
+        log::error!("running queries were not notified of a truncation: {error}");
         lose(None);
     }
     0

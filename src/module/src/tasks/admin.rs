@@ -1,4 +1,4 @@
-//! What operators set: queues and schedules. Each function returns when all online instances know.
+//! Operators' functions for queues and schedules. Each returns when all online instances have applied the change.
 
 use crate::access;
 use crate::host::{Call, Deadline, clock};
@@ -53,7 +53,7 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     let plan = Plan::new(name, Arc::new(in_force), router.home_of(&schedule.submission)?)?;
     router.make_task_table(deadline)?;
     roles::change(ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) }, deadline)?;
-    // A line can name only times that its zone skips.
+    // A cron expression may match only times that its time zone skips.
     let next_us = Some(plan.period_after(clock::wall_us())).filter(|at_us| *at_us < i64::MAX);
     call.reply(&encode(&serde_json::json!({"next_at": next_us.map(|at_us| format_timestamp(at_us, true))}))?)
 }
@@ -83,8 +83,8 @@ pub fn resume_schedule(call: &mut Call<'_>) -> Result<()> {
     roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, deadline)
 }
 
-/// The catalog does not record when a pause ended. A master that was down during the pause would therefore take its
-/// periods for missed ones, unless it has skipped them before the schedule is resumed.
+/// Makes the schedule's master skip the periods of the pause. The catalog does not record when a pause ended, so a
+/// master that was down during the pause would otherwise treat those periods as missed.
 fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
     let (node, router) = (node::get()?, router::get()?);
     node.catch_up(deadline)?;
@@ -92,10 +92,10 @@ fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
     if !state.programs.paused_schedules.contains(name) {
         return Ok(());
     }
-    // A schedule whose table or zone is missing has no master that could be asked.
+    // A schedule whose table or time zone is missing has no master to notify.
     let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
     match router.ask(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
-        // The schedule has no cursor yet, or its master has an older build that can not decode this request.
+        // The schedule has no cursor yet, or its master has an older build that cannot decode this request.
         Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
         answer => answer.map(drop).map_err(|error| error.about(format!("schedule \"{name}\" stays paused"))),
     }

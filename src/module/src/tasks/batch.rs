@@ -1,13 +1,14 @@
-//! Many jobs in one transaction: it is the log and the replicas that take the time, not the rows.
+//! Runs many task jobs in one transaction, because the WAL and the replicas cost more time than the rows do.
 //!
 //! ```text
-//! jobs      each between savepoints, without a yield, for a slice at most; those that are left get the next transaction
-//! seal      the agenda's counts follow; the next transaction may begin
-//! commit    the log, then the members in sync
-//! publish   new tasks are offered, results are answered
+//! jobs      each runs between savepoints without yielding, for one time slice in all; the rest get the next
+//! transaction
+//! seal      the task index's counts are updated; the next transaction may begin
+//! commit    wait for the WAL, then for the members in sync
+//! publish   new tasks are offered, results are returned
 //! ```
 //!
-//! A handler that waits makes Tarantool undo the whole transaction. Its task is blamed, and all jobs are run again.
+//! If a handler yields, Tarantool rolls back the whole transaction. Its task is marked to fail, and all jobs run again.
 
 use super::master::{self, Master};
 use super::{compute, journal};
@@ -28,16 +29,16 @@ use tasks::rules::{self, Store};
 use tasks::{Id, MS, State, Task};
 
 const SLICE_NS: u64 = 4_000_000;
-/// Bytes of rows of tasks after which a transaction takes no further job.
+/// Bytes of task rows after which a transaction takes no more jobs.
 const SLICE_BYTES: usize = 4 << 20;
-/// How soon a task is looked at again whose job could not write.
+/// The pause before a task is checked again after its job could not write.
 pub const RETRY_US: i64 = 100 * MS;
 const STALE_OFFERS_MAX: usize = 256;
 const WARY_MS: u64 = 1_000;
-/// A row may always grow by this much, for the words of its error.
+/// A row may always grow by this much, so that its error message fits.
 const GROWTH_BYTES_FREE: usize = 2 << 10;
 
-/// What a transaction has done that the agenda has to hear of.
+/// The effects of a transaction that must be applied to the task index.
 pub struct Ledger {
     pub master: &'static Master,
     pub state: Arc<catalog::State>,
@@ -45,15 +46,15 @@ pub struct Ledger {
     now_us: i64,
     bytes_max: usize,
     changes: Vec<(Option<Task>, Option<Task>)>,
-    /// Of the rows that were written, and by how much they have grown.
+    /// The total size of the written rows, and their total growth.
     bytes: (usize, usize),
-    /// For each queue, the tasks that have come, and those that have started.
+    /// For each queue, the number of tasks that were enqueued and that were started.
     counts: Vec<(String, usize, usize)>,
     /// Tasks that have become due.
     pub due: Vec<Task>,
-    /// Tasks whose offers were used up.
+    /// Tasks whose offers were taken from the task index.
     picked: Vec<Id>,
-    /// Tasks whose handlers have run, and whether the last one must never run again, or has waited.
+    /// Tasks whose handlers have run, and whether the last one must never run again, or has yielded.
     pub handled: Vec<Id>,
     pub is_irrevocable: bool,
     pub has_waited: bool,
@@ -66,7 +67,7 @@ pub struct Batch<'a> {
     pub ledger: Ledger,
 }
 
-/// A part of a transaction that is kept or undone as a whole.
+/// A part of a transaction between savepoints, which is kept or rolled back as a whole.
 pub struct Part<'a, 'b> {
     pub steps: &'a mut Steps<'b>,
     pub ledger: &'a mut Ledger,
@@ -79,12 +80,13 @@ impl Batch<'_> {
         result.inspect_err(|_| self.ledger.changes.truncate(kept))
     }
 
-    /// The next task that can begin, of the lanes that `takes` wants. None when there is none, or many offers were stale.
+    /// Returns the next task that can start in the lanes selected by `takes`. None when there is none, or too many
+    /// offers were stale.
     pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool) -> Result<Option<Task>> {
-        let agenda = &self.ledger.master.agenda;
-        let is_first = |task: &Task| !matches!(agenda.borrow().obstacle(task), Some(Obstacle::Earlier(_)));
+        let index = &self.ledger.master.agenda;
+        let is_first = |task: &Task| !matches!(index.borrow().obstacle(task), Some(Obstacle::Earlier(_)));
         for _ in 0..STALE_OFFERS_MAX {
-            let Some(offer) = agenda.borrow_mut().pick(&takes, |queue| self.ledger.counts_of(queue).1) else { break };
+            let Some(offer) = index.borrow_mut().pick(&takes, |queue| self.ledger.counts_of(queue).1) else { break };
             self.ledger.picked.push(offer.id);
             match self.ledger.read(offer.id)?.filter(|task| offer.holds_for(task) && is_first(task)) {
                 Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.ledger.now_us) => {
@@ -128,13 +130,13 @@ impl Ledger {
     }
 
     fn counts_of(&self, queue: &str) -> (usize, usize) {
-        self.counts.iter().find(|(of, ..)| of == queue).map_or((0, 0), |(_, come, started)| (*come, *started))
+        self.counts.iter().find(|(of, ..)| of == queue).map_or((0, 0), |(_, enqueued, started)| (*enqueued, *started))
     }
 
-    fn count(&mut self, queue: &str, come: usize, started: usize) {
+    fn count(&mut self, queue: &str, enqueued: usize, started: usize) {
         match self.counts.iter_mut().find(|(of, ..)| of == queue) {
-            Some(counts) => (counts.1, counts.2) = (counts.1 + come, counts.2 + started),
-            None => self.counts.push((queue.to_owned(), come, started)),
+            Some(counts) => (counts.1, counts.2) = (counts.1 + enqueued, counts.2 + started),
+            None => self.counts.push((queue.to_owned(), enqueued, started)),
         }
     }
 
@@ -144,20 +146,20 @@ impl Ledger {
         self.bytes.0 >= SLICE_BYTES || is_alone && !self.handled.is_empty()
     }
 
-    /// Errors: `QueueFull` when rows of tasks would take more than their memory and this excess.
+    /// Errors: `QueueFull` when task rows would exceed their memory limit plus `excess`.
     fn check_memory(&self, more: usize, excess: usize) -> Result<()> {
         if self.master.agenda.borrow().bytes() + self.bytes.1 + more <= self.bytes_max + excess {
             return Ok(());
         }
-        let message = format!("tasks have their limit of {} KiB on a replicaset", self.bytes_max >> 10);
+        let message = format!("tasks have reached their limit of {} KiB on a replicaset", self.bytes_max >> 10);
         Err(Error::new(Code::QueueFull, message)
             .with_hint("let tasks end, cancel dead ones, remember keys for less long, or raise task_memory_percent"))
     }
 
-    /// Has the tasks from this pick on offered again.
+    /// Schedules the picked tasks from index `from` on to be offered again.
     fn put_back(&mut self, from: usize, after_us: i64) {
-        let mut agenda = self.master.agenda.borrow_mut();
-        self.picked.drain(from..).for_each(|id| agenda.timers.set(self.now_us + after_us, id));
+        let mut index = self.master.agenda.borrow_mut();
+        self.picked.drain(from..).for_each(|id| index.timers.set(self.now_us + after_us, id));
         self.master.announce();
     }
 
@@ -165,7 +167,8 @@ impl Ledger {
         self.put_back(self.picked.len().saturating_sub(1), RETRY_US);
     }
 
-    /// A handler has waited: the last one if that was seen, otherwise any of them.
+    /// Handles a handler that yielded. Marks its task if it is known; otherwise runs each handler in its own
+    /// transaction for a while.
     fn blame(&self) {
         match self.handled.last().filter(|_| self.has_waited || self.handled.len() == 1) {
             Some(id) => _ = self.master.blamed.borrow_mut().insert(*id),
@@ -174,8 +177,8 @@ impl Ledger {
     }
 
     fn publish(&self) {
-        let (mut agenda, awaited) = (self.master.agenda.borrow_mut(), self.master.awaited.borrow());
-        self.due.iter().for_each(|task| agenda.offer(task));
+        let (mut index, awaited) = (self.master.agenda.borrow_mut(), self.master.awaited.borrow());
+        self.due.iter().for_each(|task| index.offer(task));
         for (old, task) in self.changes.iter().filter_map(|(old, new)| Some((old, new.as_ref()?))) {
             journal::note(old.as_ref(), task);
             if task.is_cancelling() {
@@ -185,7 +188,7 @@ impl Ledger {
                 self.master.blamed.borrow_mut().remove(&task.id());
             }
             if task.state == State::Waiting && task.at_us == 0 {
-                agenda.offer(task);
+                index.offer(task);
             } else if task.state.is_over() {
                 awaited.get(&task.id()).inspect(|awaited| awaited.notify_all());
                 self.master.timetable.borrow_mut().ended(task.id());
@@ -212,7 +215,7 @@ impl Store for Part<'_, '_> {
         let Some(id) = old.or(new).map(Task::id) else { return Ok(()) };
         let (ledger, bytes) = (&mut *self.ledger, new.map_or(0, Task::bytes));
         let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
-        // What has begun gets some more room than a new task, which `admit` has judged.
+        // Existing tasks may use more memory than new ones, which `admit` has checked.
         let is_outgoing = new.is_some_and(|new| new.state == State::Outgoing);
         if is_outgoing || old.is_some() && growth > GROWTH_BYTES_FREE {
             ledger.check_memory(growth, ledger.bytes_max / 2)?;
@@ -222,7 +225,7 @@ impl Store for Part<'_, '_> {
         if let Some(new) = new.as_mut().filter(|_| ledger.state.format < FORMAT_7) {
             new.details = None;
         }
-        // History gives way when memory is short. A follow-up has to stay for a while, but its arguments need not.
+        // Shrink history when memory is short. A follow-up must be kept for a while, but its arguments need not be.
         if let Some(done) = new.as_mut().filter(|new| new.state == State::Done && new.link().is_some()) {
             done.args.take_if(|_| ledger.master.agenda.borrow().bytes() > ledger.bytes_max / 2);
         }
@@ -246,14 +249,14 @@ impl Store for Part<'_, '_> {
         if router::get()?.snapshot().tier_of_task(task).is_some_and(|tier| !tier.contains(ledger.bucket(task.id()))) {
             return Err(master::in_other_tier(task.id()));
         }
-        // Follow-ups that wait to leave must not keep out those that arrive: they may be the same.
+        // Outgoing follow-ups must not block incoming ones: they may be the same tasks.
         let excess = task.link().map_or(0, |_| ledger.master.agenda.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
         ledger.master.agenda.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
     }
 }
 
-/// Jobs on their way through transactions.
+/// The jobs of one `run`, and their results so far.
 struct Work<T, F> {
     master: &'static Master,
     job: F,
@@ -264,8 +267,8 @@ struct Work<T, F> {
     changed: Event,
 }
 
-/// Runs `job` for each number below `count`, and returns the results when all members in sync have what was written or read.
-/// A job that fails keeps those of its attempts that did not. Yields.
+/// Runs `job` for each number below `count`, and returns the results once all members in sync have the rows written or
+/// read. A failed job keeps its successful attempts. Yields.
 ///
 /// Errors: `Cancelled`, `Storage`.
 pub fn run<T: 'static>(
@@ -284,15 +287,15 @@ pub fn run<T: 'static>(
         if !std::mem::take(&mut is_first) {
             fiber::sleep_zero();
         }
-        let theirs = Rc::clone(&work);
+        let shared = Rc::clone(&work);
         work.is_open.set(true);
-        // A fiber of its own, as that of a handler may have to be cancelled.
-        fiber::spawn("pico_task_batch", move || theirs.transact())?;
+        // Use a separate fiber, because the fiber that runs a handler may have to be cancelled.
+        fiber::spawn("pico_task_batch", move || shared.transact())?;
     }
     Ok(work.results.take().into_iter().flatten().collect())
 }
 
-/// The same for one part.
+/// Like `run`, for a single job that is kept or rolled back as a whole.
 pub fn run_one<T: 'static>(
     master: &'static Master,
     job: impl Fn(&mut Part<'_, '_>) -> Result<T> + 'static,
@@ -351,7 +354,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
     }
 }
 
-/// False when nothing was kept, and the jobs are to be run again.
+/// Commits and publishes a transaction. Returns false when it was rolled back and its jobs must run again.
 fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
     let master = ledger.master;
     if ledger.has_waited {
@@ -362,7 +365,7 @@ fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
     }
     ledger.changes.iter().for_each(|(old, new)| master.agenda.borrow_mut().change(old.as_ref(), new.as_ref()));
     failpoint::reach("task.committing");
-    // Rows that were written are acknowledged behind all that were read.
+    // Acknowledgement of the written rows also covers all rows that were read.
     let has_written = rows.has_written();
     let settle = || match ledger.changes.is_empty() && ledger.has_read {
         true => acks::settle().map_err(|error| if has_written { begun(error) } else { error }),

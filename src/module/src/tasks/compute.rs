@@ -1,5 +1,5 @@
-//! This instance as a worker: it claims tasks for the `compute` of the roles that are placed here, and ends them at their
-//! masters as a worker outside would. So a bucket can move, and a master die, while they run.
+//! This instance as a worker: claims tasks for the `compute` handlers of the roles placed here, and reports their
+//! results to the masters like an external worker. So a bucket can move, or a master fail, while they run.
 
 use super::exchange::{self, Exchange};
 use super::handler::failure;
@@ -24,7 +24,7 @@ use wire::message::{decode, encode};
 
 pub const STOP_DOOR: &str = "picodata.peer.task_stop";
 
-/// Tasks of one claim: few enough that other instances get theirs.
+/// Maximum number of tasks in one claim: small enough to leave some for other instances.
 const CLAIM_MAX: usize = 16;
 const DRAIN_MS: u64 = 2_000;
 const STOPPED_EARLY_MAX: usize = 256;
@@ -32,14 +32,15 @@ const PAUSE_S: f64 = 0.2;
 
 pub struct Pool {
     node: &'static Node,
-    /// The attempts whose ends are not reported yet, each with the fiber that computes.
+    /// The attempts whose results are not reported yet, each with the fiber that computes it.
     running: RefCell<BTreeMap<Token, FiberHandle>>,
-    /// The last attempts that were cancelled while unknown here: the answer to their claim may still be on its way.
+    /// Recent attempts that were cancelled before they were known here: the response to their claim may still be in
+    /// flight.
     stopped_early: RefCell<VecDeque<Token>>,
     is_claiming: Cell<bool>,
-    /// A task is to run alone, as it may be what ends its processes.
+    /// Whether a task that is suspected of crashing processes must run alone.
     has_suspect: Cell<bool>,
-    /// Fires when any of these changed, or the roles.
+    /// Fires when any of these fields or the roles change.
     pub changed: Event,
 }
 
@@ -70,7 +71,7 @@ pub fn start(node: &'static Node) -> Result<&'static Pool> {
     Ok(pool)
 }
 
-/// Asks the instance that computes a cancelled task to stop it. Does not wait: its report ends the task.
+/// Asks the instance that computes a cancelled task to stop it. Does not wait: that instance's report ends the task.
 pub fn request_stop(node: &'static Node, task: &Task) {
     let Some((worker, token)) = task.holder().zip(task.token()) else { return };
     let ask =
@@ -97,7 +98,7 @@ pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The handlers that compute here just now.
+/// The `compute` handlers that this instance can run now.
 fn handlers() -> BTreeSet<String> {
     let started = if roles::memory::is_short() || drain::is_stopping() { Vec::new() } else { roles::started() };
     let all = started.iter().flat_map(|loaded| &loaded.manifest().tasks);
@@ -110,7 +111,7 @@ impl Pool {
         if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.borrow().len()) }
     }
 
-    /// Waits until there are handlers and room.
+    /// Waits until there are handlers and free capacity, and returns the claim to send.
     fn await_claim(&self, suspects: bool) -> Result<(Claim, BTreeSet<String>)> {
         let ready = || (self.room() > 0 || suspects).then(handlers).filter(|handlers| !handlers.is_empty());
         let handlers = self.changed.wait_until(Deadline::NEVER, "roles", ready)?;
@@ -130,7 +131,7 @@ impl Pool {
         claimed?.into_iter().try_for_each(|task| self.begin(task))
     }
 
-    /// Starts an attempt. Its end is reported by a second fiber, because the first may be cancelled.
+    /// Starts an attempt. A second fiber reports its result, because the first may be cancelled.
     fn begin(&'static self, task: Task) -> Result<()> {
         let Some(token) = task.token() else { return Ok(()) };
         let end = move || {
@@ -141,7 +142,7 @@ impl Pool {
             let request = guard::contain(|| Ok(compute(self.node, &task, token)));
             let report = move || {
                 if let Err(error) = guard::contain(|| report::send(&request?)) {
-                    log::debug!("task {}: its end was not taken: {error}", token.id);
+                    log::debug!("task {}: its result was not accepted: {error}", token.id);
                 }
                 end();
             };
@@ -172,7 +173,7 @@ impl Pool {
 
     fn run_alone(&'static self, exchange: &Rc<Exchange>, claim: &Claim) -> Result<()> {
         while !self.await_idle(Deadline::after_ms(DRAIN_MS)) {
-            // No master tells when another instance has taken it.
+            // Poll: masters do not report that another instance has claimed the task.
             if fiber::is_cancelled() || !exchange.is_offered() {
                 return Ok(());
             }
@@ -199,7 +200,7 @@ impl Pool {
         self.changed.wait_until(deadline, "running tasks", is_idle).is_ok()
     }
 
-    /// For a stop that has begun: waits for the claim that is under way, and returns whether any attempt is running.
+    /// Waits for the claim in flight, and returns whether any attempt is running. Called during shutdown.
     pub fn is_busy(&self, deadline: Deadline) -> bool {
         _ = self.changed.wait_until(deadline, "a claim", || (!self.is_claiming.get()).then_some(()));
         self.is_claiming.get() || !self.running.borrow().is_empty()
@@ -215,7 +216,7 @@ impl Pool {
     }
 }
 
-/// Runs the handler; returns what the master is to be told.
+/// Runs the handler; returns the request that reports its outcome to the master.
 fn compute(node: &Node, task: &Task, token: Token) -> Request {
     let kind = |loaded: &roles::Loaded| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
     let Some(loaded) =

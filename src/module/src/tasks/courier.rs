@@ -1,14 +1,14 @@
-//! Takes follow-ups from the bucket of their cause to their own, exactly once:
+//! The outbox: delivers follow-up tasks exactly once, from the bucket of the task that submitted them to their own.
 //!
 //! ```text
-//! cause's master   the outgoing row is acknowledged; it is delivered, again and again until that is answered
-//! task's master    writes the task under its id, linked to the outgoing row: a second delivery finds it
-//! cause's master   deletes the outgoing row
-//! task's master    the task is over, and the outgoing row is found to be gone: no new delivery can begin
-//! task's master    a while later none is under way either; the link is cut, and the task may be forgotten
+//! 1. source master   once the outgoing row is replicated, delivers it repeatedly until it gets a response
+//! 2. target master   writes the task under its id, linked to the outgoing row; a repeated delivery finds it
+//! 3. source master   deletes the outgoing row
+//! 4. target master   once the task has ended, sees that the outgoing row is deleted: no new delivery can begin
+//! 5. target master   after a delay no delivery is in flight either; removes the link, and the task may be deleted
 //! ```
 //!
-//! Follow-ups for the same key in an ordered queue are delivered one after the other: see `Agenda::followers`.
+//! Follow-ups for the same key in an ordered queue are delivered in order: see `TaskIndex::followers`.
 
 use super::batch;
 use super::master::Master;
@@ -26,7 +26,7 @@ use tasks::{Id, MS, SECOND, State, Task};
 pub const ERRANDS_MAX: usize = 128;
 const SEND_MS: u64 = 2_000;
 const UNDER_WAY_US: i64 = 60 * SECOND;
-/// The pause after a failure is a quarter of the follow-up's age, within these.
+/// The pause after a failure is a quarter of the follow-up's age, within these limits.
 const PAUSE_MIN_US: i64 = 50 * MS;
 const PAUSE_MAX_US: i64 = 10 * SECOND;
 
@@ -35,18 +35,18 @@ pub fn run(master: &'static Master, ids: Vec<Id>) -> Result<()> {
 }
 
 fn postpone(master: &Master, id: Id, pause_us: i64) {
-    let mut agenda = master.agenda.borrow_mut();
-    if agenda.owns(id) {
-        agenda.errands.set(clock::wall_us() + pause_us, id);
+    let mut index = master.agenda.borrow_mut();
+    if index.owns(id) {
+        index.errands.set(clock::wall_us() + pause_us, id);
     }
 }
 
-/// The rows, once all members in sync have them; None for those that are gone.
+/// Reads the rows and waits until all members in sync have them; None for deleted rows.
 fn read(master: &'static Master, ids: Vec<Id>) -> Result<Vec<Option<Task>>> {
     batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| part.get(ids[at])))?.into_iter().collect()
 }
 
-/// The rows that can be asked about now. Each line is sent in its order, and beside the others.
+/// Groups the rows that can be sent now into sequences. Each sequence is sent in order, concurrently with the others.
 fn lines(master: &'static Master, ids: Vec<Id>) -> Result<Vec<Vec<Task>>> {
     let mut heads = Vec::new();
     for row in read(master, ids)?.into_iter().flatten() {
@@ -67,7 +67,7 @@ fn lines(master: &'static Master, ids: Vec<Id>) -> Result<Vec<Vec<Task>>> {
 
 type Answered = Vec<(Task, Result<Vec<u8>>)>;
 
-/// Sends the requests of a line until one fails.
+/// Sends the requests of a sequence until one fails.
 fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -> Answered {
     let mut answered: Answered = Vec::new();
     for task in line {

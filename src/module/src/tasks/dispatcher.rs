@@ -1,5 +1,5 @@
-//! The fiber that starts a master's own work on tasks when it is due. Each piece runs on a fiber of its own, so that the
-//! next one is written while the last one waits for the replicas.
+//! The fiber that starts a master's background work on tasks when it is due. Each piece of work runs on its own fiber,
+//! so that the next one can write while the previous one waits for the replicas.
 
 use super::master::Master;
 use super::{courier, runner, timers, timetable};
@@ -13,12 +13,12 @@ use std::time::Duration;
 use tasks::{Id, SECOND};
 
 const RUN_TASKS_MAX: usize = 128;
-/// The pause of a crew whose work could not be written.
+/// The pause after work that could not be written.
 const PAUSE_S: f64 = 0.05;
-/// Nothing tells when the clock is set, so no wait for a time of day is longer.
+/// Maximum wait for a wall-clock time, because nothing reports a change of the clock.
 const WAIT_US_MAX: i64 = SECOND;
 
-/// The fibers of one kind of work.
+/// A bounded pool of fibers for one kind of work.
 struct Crew {
     master: &'static Master,
     name: &'static str,
@@ -31,8 +31,8 @@ impl Crew {
         self.busy.get() < self.size
     }
 
-    /// Starts work that takes this many of its places.
-    fn start(&self, places: usize, work: impl FnOnce() -> Result<()> + 'static) {
+    /// Starts work that occupies this many slots of the pool.
+    fn start(&self, slots: usize, work: impl FnOnce() -> Result<()> + 'static) {
         let (master, name, busy) = (self.master, self.name, Rc::clone(&self.busy));
         let spawned = fiber::spawn(name, move || {
             match guard::contain(work) {
@@ -42,17 +42,17 @@ impl Crew {
                 }
                 _ => {}
             }
-            busy.set(busy.get() - places);
+            busy.set(busy.get() - slots);
             master.due.wake();
         });
         match spawned {
-            Ok(_) => self.busy.set(self.busy.get() + places),
-            // What was taken from the agenda is lost.
+            Ok(_) => self.busy.set(self.busy.get() + slots),
+            // The entries taken from the task index are lost, so reload it.
             Err(_) => self.master.doubt(),
         }
     }
 
-    /// Starts work on the rows that are due, if there are any and it has room; returns whether it did.
+    /// Starts work on the rows that are due, if there are any and a slot is free. Returns whether it did.
     fn offer(&self, due: impl FnOnce() -> Vec<Id>, work: fn(&'static Master, Vec<Id>) -> Result<()>) -> bool {
         let (master, ids) = (self.master, if self.has_room() { due() } else { Vec::new() });
         (!ids.is_empty()).then(|| self.start(1, move || work(master, ids))).is_some()
@@ -60,10 +60,10 @@ impl Crew {
 }
 
 pub fn run(master: &'static Master) {
-    let crew = |name, size| Crew { master, name, size, busy: Rc::default() };
-    let (runners, couriers) = (crew("pico_task_runner", 4), crew("pico_task_courier", 16));
+    let pool = |name, size| Crew { master, name, size, busy: Rc::default() };
+    let (runners, outbox) = (pool("pico_task_runner", 4), pool("pico_task_courier", 16));
     let (timing, history, schedules) =
-        (crew("pico_task_timer", 2), crew("pico_task_history", 2), crew("pico_schedule", 2));
+        (pool("pico_task_timer", 2), pool("pico_task_history", 2), pool("pico_schedule", 2));
     while !fiber::is_cancelled() {
         if master.is_master() && !master.can_write() {
             _ = router::get().map(|router| router.changed.wait(Deadline::NEVER));
@@ -76,7 +76,7 @@ pub fn run(master: &'static Master) {
             timing.offer(|| timers::due(master, now_us), |master, ids| timers::for_each(master, ids, timers::review)),
             history
                 .offer(|| timers::surplus(master, now_us), |master, ids| timers::for_each(master, ids, timers::forget)),
-            couriers.offer(|| master.agenda.borrow_mut().errands.take(now_us, courier::ERRANDS_MAX), courier::run),
+            outbox.offer(|| master.agenda.borrow_mut().errands.take(now_us, courier::ERRANDS_MAX), courier::run),
             start_runner(&runners),
         ];
         if has_started.contains(&true) {
@@ -84,29 +84,29 @@ pub fn run(master: &'static Master) {
             continue;
         }
         let next_us = {
-            let agenda = master.agenda.borrow();
+            let index = master.agenda.borrow();
             let times = [
                 (&schedules, master.timetable.borrow().next_us()),
-                (&timing, agenda.timers.next_us()),
-                (&history, agenda.history.next_us().map(|_| i64::MAX)),
-                (&couriers, agenda.errands.next_us()),
+                (&timing, index.timers.next_us()),
+                (&history, index.history.next_us().map(|_| i64::MAX)),
+                (&outbox, index.errands.next_us()),
             ];
-            times.into_iter().filter_map(|(crew, at_us)| at_us.filter(|_| crew.has_room())).min()
+            times.into_iter().filter_map(|(pool, at_us)| at_us.filter(|_| pool.has_room())).min()
         };
         let after = |at_us: i64| Deadline::after(Duration::from_micros((at_us - now_us).clamp(1, WAIT_US_MAX) as u64));
         master.due.wait_until(next_us.map_or(Deadline::NEVER, after));
     }
 }
 
-/// A task that may be what ends its processes runs alone, so that no other is taken for the cause.
+/// Starts a runner if tasks are ready. A task suspected of crashing processes runs alone, so that no other is blamed.
 fn start_runner(runners: &Crew) -> bool {
     let (master, state) = (runners.master, runners.master.node.state());
     let offered = |suspects| master.agenda.borrow().offered(runner::takes(&state, suspects));
-    let (count, suspects, places) = match offered(true) > 0 && !master.suspect.is_busy() {
+    let (count, suspects, slots) = match offered(true) > 0 && !master.suspect.is_busy() {
         false => (offered(false).min(RUN_TASKS_MAX), false, 1),
         true => (1, true, runners.size),
     };
-    let may_start = count > 0 && runners.busy.get() + places <= runners.size && master.node.is_online(&state);
+    let may_start = count > 0 && runners.busy.get() + slots <= runners.size && master.node.is_online(&state);
     // A claim and its handler are two steps, and an orderly stop must not come between them.
     let may_start = may_start && drain::accepts(Work::Program);
     let run = move || {
@@ -114,5 +114,5 @@ fn start_runner(runners: &Crew) -> bool {
         if drain::accepts(Work::Program) { runner::run(master, count, suspects) } else { Ok(()) }
     };
     let work = move || if suspects { master.suspect.run(Deadline::after_ms(0), run) } else { run() };
-    may_start.then(|| runners.start(places, work)).is_some()
+    may_start.then(|| runners.start(slots, work)).is_some()
 }

@@ -1,5 +1,5 @@
-//! Where workers wait for tasks. However many of them want the same, their instance keeps one call waiting at each master
-//! that had nothing. Its answer wakes one worker, and each worker that leaves wakes the next.
+//! Lets workers wait for tasks. For all workers that want the same kind of task, their instance keeps one long-polling
+//! call at each master that had none. Its response wakes one worker, and each worker that stops waiting wakes the next.
 
 use super::report;
 use super::waiting::OFFER_DOOR;
@@ -16,19 +16,19 @@ use tasks::{Id, Task};
 use wire::message::{decode, encode};
 
 const EXCHANGES_MAX: usize = 512;
-/// How long a call waits at a master: it outlasts the last worker by this much at most.
+/// The timeout of a long-polling call, which outlives the last worker by at most this much.
 const WATCH_MS: u64 = 300_000;
-/// The longest pause before a master that has failed is asked again.
+/// Maximum pause before a failed master is polled again.
 const PAUSE_MS: u64 = 200;
-/// How long a further master may take while the leases of tasks from another one run.
+/// The timeout for each further master once tasks are claimed, because their leases are already running.
 const FILL_MS: u64 = 500;
 
 pub struct Exchange {
     want: Want,
     by: RoleId,
-    /// The replicasets that have nothing, until they say otherwise.
+    /// The replicasets that had no tasks and are being long-polled.
     watched: RefCell<BTreeSet<ReplicasetName>>,
-    /// Whether one has said so.
+    /// Whether one of them has reported available tasks.
     has_offer: Cell<bool>,
     changed: Event,
 }
@@ -37,13 +37,13 @@ thread_local! {
     static EXCHANGES: RefCell<BTreeMap<(Want, RoleId), Weak<Exchange>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Replicasets or roles may have changed: one worker of each kind looks.
+/// Wakes one worker of each kind, because replicasets or roles may have changed.
 pub fn stir() {
     EXCHANGES
         .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_one()));
 }
 
-/// The same for all workers.
+/// Wakes all waiting workers.
 pub fn stir_all() {
     EXCHANGES
         .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_all()));
@@ -72,24 +72,29 @@ impl Exchange {
         })
     }
 
-    /// Claims what is there now, from all masters. Errors: that of a master, when no other had anything.
+    /// Claims the tasks available now from all masters. Errors: that of a master, when no other had any task.
     pub fn claim_now(self: &Rc<Self>, claim: &Claim) -> Result<Vec<Task>> {
         router::get()?.patiently(Deadline::after(TIMEOUT_DEFAULT), false, || self.gather(claim, false))
     }
 
-    /// Waits for tasks until the deadline, and as long as the worker is there.
-    pub fn claim(self: &Rc<Self>, claim: &Claim, deadline: Deadline, is_there: impl Fn() -> bool) -> Result<Vec<Task>> {
+    /// Waits for tasks until the deadline, as long as the worker is still present.
+    pub fn claim(
+        self: &Rc<Self>,
+        claim: &Claim,
+        deadline: Deadline,
+        is_present: impl Fn() -> bool,
+    ) -> Result<Vec<Task>> {
         let mut claimed = Ok(Vec::new());
-        while is_there() {
+        while is_present() {
             claimed = self.gather(claim, true).or_else(|failure| match retry::next(failure, false) {
                 // A replicaset that has been down for long fails with `Timeout`. The others may still get tasks.
                 Next::Fail(error) if error.code != Code::Timeout => Err(error),
                 Next::Fail(_) | Next::Wait { .. } => Ok(Vec::new()),
             });
             let is_open = |target: &Rc<Target>| !self.watched.borrow().contains(&target.replicaset);
-            // A master may have answered while this worker asked another.
+            // A master may have responded while this worker was calling another.
             let is_woken =
-                || targets().iter().any(is_open) || !is_there() || self.changed.wait(deadline) == Parked::Woken;
+                || targets().iter().any(is_open) || !is_present() || self.changed.wait(deadline) == Parked::Woken;
             if !claimed.as_ref().is_ok_and(Vec::is_empty)
                 || deadline.has_passed()
                 || fiber::is_cancelled()
@@ -102,9 +107,9 @@ impl Exchange {
         claimed
     }
 
-    /// Waits until some master has something, and claims nothing; false when the worker is not there any more.
-    pub fn await_offer(self: &Rc<Self>, is_there: impl Fn() -> bool) -> bool {
-        while is_there() && !fiber::is_cancelled() {
+    /// Waits until some master has a task, without claiming it. Returns false when the worker is no longer present.
+    pub fn await_offer(self: &Rc<Self>, is_present: impl Fn() -> bool) -> bool {
+        while is_present() && !fiber::is_cancelled() {
             if self.has_offer.take() {
                 return true;
             }
@@ -114,7 +119,7 @@ impl Exchange {
         false
     }
 
-    /// Asks the masters in turn until the claim is full; with `watches`, not those that are known to have nothing.
+    /// Claims from the masters in turn until the claim is full. With `watches`, skips those known to have no tasks.
     fn gather(self: &Rc<Self>, claim: &Claim, watches: bool) -> Result<Vec<Task>, Failure> {
         let (mut targets, mut claimed, mut failure) = (targets(), Vec::new(), None);
         let first = (random::number() as usize).checked_rem(targets.len());
@@ -157,7 +162,7 @@ impl Exchange {
         self.watched.borrow_mut().extend(watching.map(|_| replicaset));
     }
 
-    /// Whether some master has something just now.
+    /// Whether some master has a task available now.
     pub fn is_offered(&self) -> bool {
         targets().iter().any(|target| self.ask_for_offer(target, 0) == Some(true))
     }

@@ -1,4 +1,4 @@
-//! `picodata.task.*`, for those who submit tasks and for workers.
+//! `picodata.task.*`: the functions for clients that submit tasks, and for workers.
 
 use super::admin::require_format_7;
 use super::exchange::Exchange;
@@ -22,26 +22,26 @@ use tasks::{DAY_S, DEFAULT_QUEUE, Id, Token, Worker, payload, shown};
 use wire::message::encode;
 
 const WAIT_MS_DEFAULT: u64 = 60_000;
-/// A wait asks the task's master again this often. The master can not see the client's connection, and would otherwise
-/// keep the place of a client that has gone.
+/// The interval at which a wait is renewed at the task's master. The master cannot see the client's connection, and
+/// would otherwise keep the slot of a disconnected client.
 const WAIT_ROUND_MS: u64 = 2_000;
 const STATEMENTS_MAX: usize = 100;
-/// The tasks that one call cancels or retries, and how many of them at the same time.
+/// Maximum number of tasks that one call cancels or retries, and how many of them concurrently.
 const LIST_MAX: usize = 1_000;
 const LIST_FIBERS_MAX: usize = 256;
 
-/// The last argument, which also takes `timeout`.
+/// Reads the options, which always include `timeout`.
 fn options<'a>(mut args: Args<'a>, known: &[&str], default_ms: u64) -> Result<(Options<'a>, Deadline)> {
     let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
     let timeout_ms = options.duration_ms("timeout", 0.0..=DAY_S)?.unwrap_or(default_ms);
     args.end().map(|()| (options, Deadline::after_ms(timeout_ms)))
 }
 
-/// Returns the task's id, and the answer of its master.
+/// Submits a task; returns its id and its master's response.
 fn submitted(map: &[u8], by: RoleId, deadline: Deadline) -> Result<(Id, Vec<u8>)> {
     let router = router::get()?;
     let task = router.task_of(map, by).or_else(|error| match error.code {
-        // It may have come about a moment ago.
+        // The object or privilege may have just been created.
         Code::NoSuchFunction | Code::NoSuchTable | Code::AccessDenied if node::get()?.catch_up(deadline).is_ok() => {
             router.task_of(map, by)
         }
@@ -85,23 +85,23 @@ pub fn wait(call: &mut Call<'_>) -> Result<()> {
     call.reply(&await_end(id, access::role()?, deadline)?)
 }
 
-/// Tells whether the caller of a function that waits should still be served: its connection is open, and this instance
-/// is not stopping under it.
+/// Returns a predicate for whether a waiting caller should still be served: its connection is open, and this instance
+/// is not stopping.
 fn presence() -> impl Fn() -> bool {
     let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(Work::Client));
     move || session::is_connected() == was_connected && !(is_client && drain::is_stopping())
 }
 
-/// The task when it is over. The caller holds a `Slot`.
+/// Waits for a task to end, and returns it. The caller must hold a `WaitSlot`.
 fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    let is_there = presence();
+    let is_present = presence();
     loop {
         let until = deadline.min(Deadline::after_ms(WAIT_ROUND_MS));
         match await_end_until(id, by, until) {
             Err(error) if error.code == Code::Timeout && !fiber::is_cancelled() && until < deadline => {}
             answer => return answer,
         }
-        if !is_there() {
+        if !is_present() {
             return Err(drain::stopping());
         }
         // A round fails without yielding when the task's replicaset has been down for long.
@@ -112,14 +112,14 @@ fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
 fn await_end_until(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let router = router::get()?;
     let left_ms = || (deadline.left_s() * 1e3) as u64;
-    // The master answers at the deadline, and says what the task waits for.
+    // Allow extra time: the master responds at the deadline with the reason why the task is waiting.
     let answered_by = Deadline::after_ms(left_ms() + 1_000);
     router.patiently(deadline, false, || {
         let wait = |target: &std::rc::Rc<Target>| match target.master {
             Some(Master::Here) => waiting::await_end(id, by, deadline).map_err(|error| Failure::Refused(error, 0)),
             _ => call_master(target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by),
         };
-        // A master that lacks the task gives it a second to arrive.
+        // A master that lacks the task waits a second for it to arrive, so find its holder first.
         let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
         match has_tiers.then(|| router.holder_of(id, answered_by)).transpose()?.flatten().map(|holder| wait(&holder)) {
             None | Some(Err(Failure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
@@ -167,7 +167,7 @@ pub fn retry(call: &mut Call<'_>) -> Result<()> {
     for_each_id(call, |id, by, deadline| router::get()?.ask(by, &Request::Retry(id), deadline))
 }
 
-/// Acts on one task, or on each of a list. In the answer to a list, a task that failed is `{id=, code=, message=}`.
+/// Acts on one task, or on each of a list. In the result for a list, a failed task is `{id=, code=, message=}`.
 fn for_each_id(call: &mut Call<'_>, act: fn(Id, RoleId, Deadline) -> Result<Vec<u8>>) -> Result<()> {
     let bytes = call.copy();
     let mut args = Args::new(call.name(), &bytes)?;
@@ -226,12 +226,12 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     call.reply(&out)
 }
 
-/// Errors: `AccessDenied` for a user who may do none of the tasks for outside workers, and would wait in vain.
+/// Errors: `AccessDenied` for a user who may execute none of the tasks for external workers, and would wait in vain.
 fn check_worker(state: &catalog::State, queue: &str, by: RoleId) -> Result<()> {
     let handlers = state.programs.manifests().flat_map(|manifest| &manifest.tasks);
     let outside = handlers.filter(|(_, handler)| handler.kind == HandlerKind::Outside);
     let verdicts = outside.map(|(name, handler)| (state.judge_execute(by, name), handler.policy.queue.as_deref()));
-    // A refusal names a task of this queue, if one belongs to it.
+    // The error names a task of this queue, if there is one.
     let best = verdicts.min_by_key(|(verdict, of)| (verdict.is_err(), of.unwrap_or(DEFAULT_QUEUE) != queue));
     best.map_or(Ok(()), |(verdict, _)| verdict)
 }

@@ -1,4 +1,5 @@
-//! A handler within a job: its effects, its follow-ups and `done` are kept together, or its failure is.
+//! Runs a task's handler inside a job. Its writes, its follow-ups and the state `done` are committed together;
+//! otherwise only its failure is.
 
 use super::batch::{Batch, Part};
 use crate::crud::atomic;
@@ -16,21 +17,21 @@ pub fn failure(raised: Raised) -> Failure {
     Failure { retry_after_ms, is_final, is_postponed: retry_after_ms.is_some(), ..raised.error.into() }
 }
 
-/// The end of an attempt.
+/// The final transaction of an attempt, which runs the handler and records the outcome.
 pub struct Ending<'a> {
     /// The row as it is stored, and as the handler sees it.
     pub stored: &'a Task,
     pub attempt: Task,
-    /// A MessagePack array of statements that run before the handler, and whose they are.
+    /// A MessagePack array of statements to run before the handler, and the user to run them as.
     pub statements: Option<(&'a [u8], RoleId)>,
     /// Whether the handler must not begin a second time.
     pub is_irrevocable: bool,
 }
 
 impl Ending<'_> {
-    /// Runs the handler, which returns the task's result; returns the task as it is then, done or failed.
+    /// Runs the handler, which returns the task's result. Returns the updated task, done or failed.
     ///
-    /// Errors: those of the statements, and what keeps the row from being written. Nothing is changed then.
+    /// Errors: those of the statements, and of writing the row. Nothing is changed in that case.
     pub fn run(self, batch: &mut Batch<'_>, handler: impl FnOnce(&Task) -> Result<Vec<u8>, Raised>) -> Result<Task> {
         acks::check_in_sync()?;
         let (id, blamed, mut raised) = (self.attempt.id(), &batch.ledger.master.blamed, None);
@@ -42,7 +43,7 @@ impl Ending<'_> {
                 self.handle(part, handler).map_err(|failure| raised.insert(failure).error.clone())
             })
         };
-        // No room for its result or its follow-ups is not the task's fault.
+        // Lack of memory for its result or its follow-ups is not the task's fault.
         let counts = |raised: &Raised| raised.error.code != Code::QueueFull || self.is_irrevocable;
         match raised.filter(|raised| counts(raised) && !batch.ledger.has_waited) {
             Some(raised) => batch.attempt(|part| rules::fail(part, self.stored, self.attempt, &failure(raised))),

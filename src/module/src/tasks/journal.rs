@@ -6,10 +6,10 @@ use model::temporal::format_timestamp;
 use std::cell::Cell;
 use tasks::{State, Task};
 
-/// Lines of one level in a second. An outage can fail a million tasks, and `_pico_task` has them all.
+/// Maximum lines per level per second. An outage can fail a million tasks, and `_pico_task` lists them all.
 const LINES_MAX: usize = 100;
 
-/// The end of the present second, and how many lines were due in it.
+/// The end of the current one-second window, and the number of lines requested in it.
 type Window = Cell<Option<(Deadline, usize)>>;
 
 thread_local! {
@@ -37,7 +37,8 @@ pub fn note(old: Option<&Task>, new: &Task) {
     }
 }
 
-/// Whether the change is the end of an attempt that failed or lost its instance: not one that was postponed or given back.
+/// Whether the change ends an attempt that failed or lost its instance, as opposed to one that was postponed or
+/// released.
 fn has_failed(old: &Task, new: &Task) -> bool {
     let has_ended = new.attempt > old.attempt || new.attempt == old.attempt && old.state == State::Running;
     has_ended && (new.attempts_max == old.attempts_max || new.strikes > old.strikes)

@@ -1,4 +1,4 @@
-//! Reads the rows of buckets that this instance has begun to write into its agenda, in slices.
+//! Loads task rows into the task index, in slices, for buckets that have become writable on this instance.
 
 use super::compute;
 use super::master::{self, Master};
@@ -15,7 +15,7 @@ pub fn run(master: &'static Master) {
         master.unread.wait();
         while master.agenda.borrow().next_unread().is_some() && !fiber::is_cancelled() {
             if let Err(error) = load(master) {
-                log::debug!("tasks: they are read again: {error}");
+                log::debug!("tasks: loading is restarted: {error}");
                 fiber::sleep(RETRY_S);
                 master.doubt();
             }
@@ -32,33 +32,34 @@ fn load(master: &Master) -> Result<()> {
     Ok(())
 }
 
-/// Returns the tasks that can begin at once.
+/// Loads one slice of rows; returns the tasks that can start at once.
 fn read_slice(master: &Master) -> Result<Vec<Task>> {
     let (table, (offset, _)) = (master::table()?, master.buckets.get());
     let (space, until_ns) = (Space(table.layout.table.id), clock::precise_ns() + SLICE_NS);
-    let (state, mut agenda, mut due) = (master.node.state(), master.agenda.borrow_mut(), Vec::new());
-    while let Some((bucket, behind)) = agenda.next_unread().filter(|_| clock::precise_ns() < until_ns) {
+    let (state, mut index, mut due) = (master.node.state(), master.agenda.borrow_mut(), Vec::new());
+    while let Some((bucket, after)) = index.next_unread().filter(|_| clock::precise_ns() < until_ns) {
         let mut bytes = Vec::new();
-        master::write_key(&mut bytes, offset + bucket, behind);
+        master::write_key(&mut bytes, offset + bucket, after);
         let mut rows = space.iterate(0, IteratorKind::Gt, &bytes)?;
         while clock::precise_ns() < until_ns {
             bytes.clear();
             let row = rows.copy_next(&mut bytes)?.then(|| Task::from_tuple(&bytes)).transpose()?;
             let row = row.filter(|task| task.bucket == offset + bucket);
             if let Some(hidden) = row.as_ref().filter(|_| !table.layout.shows(&bytes)) {
-                agenda.skip(bucket, hidden.id());
+                index.skip(bucket, hidden.id());
                 continue;
             }
-            agenda.load(bucket, row.as_ref());
+            index.load(bucket, row.as_ref());
             let Some(task) = row else { break };
             let is_orphan = || task.holder().is_some_and(|worker| master::is_gone(&state, &worker));
             match task.state {
                 State::Waiting if task.at_us == 0 => due.push(task),
-                State::Running if is_orphan() => agenda.timers.set(0, task.id()),
-                // The previous master may not have told its worker. If the mark is lost yet, the attempt is only repeated.
+                State::Running if is_orphan() => index.timers.set(0, task.id()),
+                // The previous master may not have notified the worker. If the cancellation is later lost, the attempt
+                // is only repeated.
                 State::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
-                // Its schedule may be gone.
-                State::Cursor => agenda.timers.set(0, task.id()),
+                // Its schedule may have been dropped.
+                State::Cursor => index.timers.set(0, task.id()),
                 _ => {}
             }
         }

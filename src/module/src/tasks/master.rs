@@ -1,4 +1,4 @@
-//! What an instance keeps in memory about the tasks of the buckets that it writes.
+//! A master's in-memory state for the tasks in its writable buckets.
 
 use super::timetable::Timetable;
 use crate::host::{Deadline, Due, Event, Exclusive, Space};
@@ -21,30 +21,30 @@ pub struct Master {
     pub storage: &'static Storage,
     pub agenda: RefCell<Agenda>,
     pub timetable: RefCell<Timetable>,
-    /// The tenure that the agenda is of; None on a replica, and before there is a table of tasks.
+    /// The tenure that the task index belongs to; None on a replica, and before the task table exists.
     tenure: Cell<Option<u64>>,
-    /// When tasks last came from another tier or went there.
+    /// The catalog version at which tasks last changed their tier.
     switched: Cell<u64>,
-    /// The offset and the count of this tier's buckets. The agenda numbers them from 1.
+    /// The offset and the count of this tier's buckets. The task index numbers them from 1.
     pub buckets: Cell<(u32, u32)>,
     /// The catalog version that queues, workers and schedules were last compared with.
     surveyed: Cell<u64>,
-    /// For the dispatcher, and for the loader.
+    /// Wake the dispatcher and the loader, respectively.
     pub due: Due,
     pub unread: Due,
-    /// Fires when tasks may be on offer that were not.
+    /// Fires when new tasks may be available.
     pub offered: Event,
-    /// Fire when a task is over, or not this master's any more.
+    /// Events that fire when a task ends or no longer belongs to this master.
     pub awaited: RefCell<HashMap<Id, Rc<Event>>>,
-    /// Tasks whose handlers have just waited within their transactions.
+    /// Tasks whose handlers have just yielded inside their transactions.
     pub blamed: RefCell<HashSet<Id>>,
-    /// Until when each handler has a transaction to itself, because one has waited and it is not known which.
+    /// Until this time each handler runs in its own transaction, because an unidentified one has yielded.
     pub wary_until: Cell<Deadline>,
-    /// Held by an `apply` that may have ended the previous master.
+    /// Held while running an `apply` that may have crashed the previous master.
     pub probation: Rc<Exclusive>,
-    /// Held while this process runs a suspect, as a master or as a worker.
+    /// Held while this process runs a task suspected of crashing processes, as a master or as a worker.
     pub suspect: Rc<Exclusive>,
-    /// When this instance last stopped in good order; 0 if it never did.
+    /// The time of this instance's last graceful shutdown; 0 if there was none.
     pub stopped_us: i64,
 }
 
@@ -80,9 +80,11 @@ pub fn get() -> Result<&'static Master> {
     MASTER.get().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
 }
 
-/// The table of tasks. Errors: `NotReady` while it is on its way here.
+/// The task table. Errors: `NotReady` until this instance knows it.
 pub fn table() -> Result<Rc<TableRoute>> {
-    router::get()?.task_table().ok_or_else(|| Error::new(Code::NotReady, "the table of tasks is not here yet"))
+    router::get()?
+        .task_table()
+        .ok_or_else(|| Error::new(Code::NotReady, "the task table does not exist on this instance yet"))
 }
 
 pub fn in_other_tier(id: Id) -> Error {
@@ -97,48 +99,48 @@ pub fn write_key(out: &mut Vec<u8>, bucket: BucketId, id: Id) {
     write_int(out, id.number);
 }
 
-/// Whether a worker is an instance whose process the cluster has given up.
+/// Whether a worker is an instance process that the cluster considers dead.
 pub fn is_gone(state: &State, worker: &Worker) -> bool {
     worker.incarnation.is_some_and(|incarnation| !state.topology.is_alive(&worker.name.as_str().into(), incarnation))
 }
 
 impl Master {
-    /// Brings the agenda in line with the catalog and the buckets that take writes here. Does not yield.
+    /// Brings the task index in line with the catalog and the writable buckets. Does not yield.
     pub fn survey(&self) {
         let Ok(table) = table() else { return };
-        let (state, guard, mut agenda) = (self.node.state(), self.storage.guard.borrow(), self.agenda.borrow_mut());
+        let (state, guard, mut index) = (self.node.state(), self.storage.guard.borrow(), self.agenda.borrow_mut());
         let tenure = guard.is_master().then(|| guard.tenure());
         let Ok(tier) = state.topology.tier(&self.node.config.tier.as_str().into()) else { return };
         self.buckets.set((tier.bucket_offset, tier.bucket_count));
         let switched = table.layout.table.location.switched;
         let mut has_changed = (self.tenure.replace(tenure), self.switched.replace(switched)) != (tenure, switched);
         if has_changed {
-            *agenda = Agenda::new(tier.bucket_count);
+            *index = Agenda::new(tier.bucket_count);
         }
-        let is_news = self.surveyed.replace(state.version) != state.version;
-        if is_news || has_changed {
-            agenda.configure(&state.programs.queues);
-            agenda.recall(|worker| is_gone(&state, worker));
+        let is_new_version = self.surveyed.replace(state.version) != state.version;
+        if is_new_version || has_changed {
+            index.configure(&state.programs.queues);
+            index.recall(|worker| is_gone(&state, worker));
         }
         has_changed |=
-            tenure.is_some() && agenda.own(|bucket| guard.state(tier.bucket_offset + bucket) == BucketState::Active);
+            tenure.is_some() && index.own(|bucket| guard.state(tier.bucket_offset + bucket) == BucketState::Active);
         if has_changed {
             self.awaited.borrow().values().for_each(|awaited| awaited.notify_all());
             self.unread.wake();
         }
-        if is_news || has_changed {
-            self.timetable.borrow_mut().follow(&state, &tier.name, &mut agenda);
+        if is_new_version || has_changed {
+            self.timetable.borrow_mut().follow(&state, &tier.name, &mut index);
         }
         self.announce();
     }
 
-    /// Tells those who take tasks to look at the agenda.
+    /// Wakes the dispatcher and the waiting workers to check the task index.
     pub fn announce(&self) {
         self.due.wake();
         self.offered.notify_all();
     }
 
-    /// It is not known what became of a transaction: the agenda is read anew.
+    /// Discards and reloads the task index, because the outcome of a transaction is unknown.
     pub fn doubt(&self) {
         self.agenda.take();
         self.tenure.set(None);
@@ -150,7 +152,7 @@ impl Master {
         self.tenure.get().is_some()
     }
 
-    /// Whether a transaction has a chance just now.
+    /// Whether a transaction on tasks could succeed now.
     pub fn can_write(&self) -> bool {
         let is_open = table().is_ok_and(|table| storage::relocating::check_open(&table.layout).is_ok());
         self.is_master() && is_open && lease::holds() && acks::check_in_sync().is_ok()
@@ -162,13 +164,13 @@ impl Master {
         offset + id.bucket(count)
     }
 
-    /// A row as it is in memory, which may be lost yet. Errors: those of a write to its bucket.
+    /// Reads a task row, which may not be replicated yet. Errors: those of a write to its bucket.
     pub fn read(&self, table: &TableRoute, id: Id) -> Result<Option<Task>> {
         let (bucket, mut bytes) = (self.bucket(id), Vec::with_capacity(256));
         self.storage.guard.borrow().check_write(bucket)?;
         storage::relocating::check_open(&table.layout)?;
         if self.switched.get() != table.layout.table.location.switched || self.buckets.get().1 == 0 {
-            return Err(Error::new(Code::NotReady, "the master has yet to look at its tasks"));
+            return Err(Error::new(Code::NotReady, "the master has not loaded its tasks yet"));
         }
         write_key(&mut bytes, bucket, id);
         let found = Space(table.layout.table.id).get(0, &bytes).map_err(storage::spaces::out_of_step)?;
@@ -178,7 +180,7 @@ impl Master {
         if table.layout.shows(&bytes) { Task::from_tuple(&bytes).map(Some) } else { Err(in_other_tier(id)) }
     }
 
-    /// What all rows of tasks may take here.
+    /// The memory limit for all task rows on this instance.
     pub fn bytes_max(&self, state: &State) -> usize {
         self.node.config.memtx_memory_bytes as usize / 100 * state.settings.count(Setting::TaskMemoryPercent)
     }

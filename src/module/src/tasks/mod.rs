@@ -1,13 +1,13 @@
-//! Tasks, with box, fibers and connections; the crate `tasks` has their rules.
+//! Runs background tasks using box, fibers and connections. Their rules are in the crate `tasks`.
 //!
 //! | where | | |
 //! |---|---|---|
 //! | any instance | `functions`, `admin` | `picodata.task.*`, `picodata.schedule.*` |
-//! | | `exchange`, `compute`, `report` | workers wait here for the masters; the `compute` of roles is such a worker |
-//! | a master | `master`, `loader` | what it keeps in memory, and how that is read from the rows |
+//! | | `long_poll`, `compute`, `report` | workers wait here for the masters; the `compute` of roles is such a worker |
+//! | a master | `master`, `loader` | its in-memory state, and loading it from the rows |
 //! | | `batch` | many jobs in one transaction |
-//! | | `requests`, `waiting` | what other instances ask for, and wait for |
-//! | | `dispatcher` | what is due: `runner`, `timers`, `courier`, `timetable` |
+//! | | `requests`, `waiting` | requests and waits of other instances |
+//! | | `dispatcher` | starts due work: `runner`, `timers`, `outbox`, `timetable` |
 //! | | `handler` | a handler within a job |
 //! | | `journal` | log lines about failures |
 
@@ -54,7 +54,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_tasks", move || dispatcher::run(master)).map(drop)
 }
 
-/// Has the master and the waiting workers look at what they may do: the phase of a stop has changed.
+/// Wakes the master and the waiting workers after the shutdown phase has changed.
 pub fn wake() {
     _ = master::get().inspect(|master| master.announce());
     exchange::stir_all();

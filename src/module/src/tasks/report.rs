@@ -1,4 +1,5 @@
-//! What an instance tells a master about its claims. It insists: otherwise the tasks would wait out their leases.
+//! Reports the outcome of an instance's claims to the master. It retries persistently, because otherwise the tasks
+//! would wait until their leases expire.
 
 use crate::host::drain::{self, Work};
 use crate::host::{Deadline, fiber};
@@ -10,7 +11,7 @@ use tasks::request::Request;
 
 const REPORT_MS: u64 = 60_000;
 
-/// Sends a request until it is answered, also through an election, in which the router gives up.
+/// Retries a request until it gets a response, even during a Raft election, when the router would give up.
 pub fn send(request: &Request) -> Result<()> {
     let (router, deadline) = (router::get()?, Deadline::after_ms(REPORT_MS));
     loop {
@@ -26,7 +27,7 @@ pub fn send(request: &Request) -> Result<()> {
     }
 }
 
-/// The same without waiting for it.
+/// Like `send`, but in the background.
 pub fn post(request: Request) {
     _ = fiber::spawn("pico_task_report", move || {
         let _tracked = drain::track(Work::Request);
@@ -34,7 +35,7 @@ pub fn post(request: Request) {
     });
 }
 
-/// Takes back a claim that may have been written at the master of `at`, and was not answered.
+/// Undoes a claim that got no response, and may have been written at the master of `at`.
 pub fn unclaim(at: Id, nonce: i64) {
     post(Request::Unclaim { at, nonce });
 }

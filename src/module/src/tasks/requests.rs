@@ -1,4 +1,4 @@
-//! `picodata.peer.tasks`: what instances ask of the master of tasks' buckets.
+//! `picodata.peer.tasks`: handles task requests on the master that owns the tasks' buckets.
 
 use super::batch::{self, Batch, Part};
 use super::handler::Ending;
@@ -30,7 +30,7 @@ struct Job {
     request: Request,
     /// The call that `Run` makes, if the handler is a procedure.
     procedure: Option<Result<ProcedureCall>>,
-    /// Whether a handler has begun that runs at most once: no answer may invite the request again.
+    /// Whether an at-most-once handler has started, so that no error may be retryable.
     is_spent: Cell<bool>,
 }
 
@@ -39,8 +39,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let requests: Vec<(RoleId, Request)> = decode(call.args())?;
     let job = |(by, request)| Job { by, procedure: prepare(master, &request), request, is_spent: Cell::new(false) };
     let jobs: Rc<[Job]> = requests.into_iter().map(job).collect();
-    let (theirs, answered) = (Rc::clone(&jobs), Cell::new(0));
-    let results = batch::run(master, jobs.len(), move |batch, at| match &theirs[at] {
+    let (shared, answered) = (Rc::clone(&jobs), Cell::new(0));
+    let results = batch::run(master, jobs.len(), move |batch, at| match &shared[at] {
         job if is_on_probation(batch, &job.request) => Ok(None),
         _ if answered.get() >= ANSWERS_BYTES_MAX => Err(no_room()),
         job => job.run(batch).inspect(|answer| answered.set(answered.get() + answer.len())).map(Some),
@@ -64,14 +64,15 @@ fn prepare(master: &Master, request: &Request) -> Option<Result<ProcedureCall>> 
     Some(ProcedureCall::prepare(&task.name, task.args.as_ref()?, task.owner))
 }
 
-/// Whether the request would run an `apply` that the previous master may have died of: its worker sends it to each next one.
+/// Whether the request would run an `apply` that may have crashed the previous master. Its worker resends it to every
+/// new master.
 fn is_on_probation(batch: &Batch<'_>, request: &Request) -> bool {
     let (Request::Finish { token, .. }, master) = (request, batch.ledger.master) else { return false };
     let applies = |task: Task| batch.ledger.state.programs.handler(&task.name).is_some_and(|handler| handler.has_apply);
     master.agenda.borrow().has_inherited_token(token.id) && peek(master, *token).is_some_and(applies)
 }
 
-/// Runs such a request after a note of it is acknowledged, and beside no other of its kind.
+/// Runs such a request, one at a time, after counting a crash for it in advance and replicating that count.
 fn probe(master: &'static Master, jobs: &Rc<[Job]>, at: usize) -> Result<Vec<u8>> {
     let Job { by, request: Request::Finish { token, .. }, .. } = jobs[at] else { return Err(no_room()) };
     master.probation.run(Deadline::after(TIMEOUT_DEFAULT), || {
@@ -81,14 +82,14 @@ fn probe(master: &'static Master, jobs: &Rc<[Job]>, at: usize) -> Result<Vec<u8>
         })?;
         let jobs = Rc::clone(jobs);
         let finish = move |batch: &mut Batch<'_>, _| {
-            // A request that is refused has ended no process.
+            // A request that returned an error did not crash the process.
             jobs[at].run(batch).inspect_err(|_| _ = batch.attempt(|part| rules::pardon(part, token, before)))
         };
         batch::run(master, 1, finish)?.pop().unwrap_or_else(|| Err(no_room()))
     })
 }
 
-/// The task of a token, for a user who may work on it.
+/// Returns the task of a token, after checking that the user may execute it.
 fn held(part: &mut Part<'_, '_>, token: Token, by: RoleId) -> Result<Task> {
     let task = rules::holder(part, token)?;
     part.ledger.state.judge_execute(by, &task.name).map(|()| task)
@@ -119,7 +120,7 @@ impl Job {
         }
     }
 
-    /// The requests that run no handler.
+    /// Handles the requests that run no handler.
     fn change(&self, part: &mut Part<'_, '_>) -> Result<Vec<u8>> {
         let (by, state, nothing) = (self.by, part.ledger.state.clone(), |()| vec![0xc0]);
         let task = match &self.request {
@@ -174,7 +175,7 @@ impl Job {
                 return Ok(nothing(()));
             }
             Request::Claim { .. } | Request::Run(_) | Request::Finish { .. } => {
-                return Err(Error::internal("no change"));
+                return Err(Error::internal("the request is not a simple change"));
             }
         };
         Ok(shown::brief(&task, is_trusted(&state, by, &task)))
@@ -183,7 +184,7 @@ impl Job {
     fn claim(&self, batch: &mut Batch<'_>, claim: &Claim, nonce: i64) -> Result<Vec<u8>> {
         let state = batch.ledger.state.clone();
         if !batch.ledger.master.can_write() || master::is_gone(&state, &claim.worker) {
-            return Err(Error::new(Code::NotReady, "a master can not give tasks to this worker just now"));
+            return Err(Error::new(Code::NotReady, "a master cannot give tasks to this worker just now"));
         }
         let (mut count, mut rows) = (0, Vec::new());
         while count < claim.count_max && !batch.ledger.is_full() {
@@ -195,7 +196,7 @@ impl Job {
                 Ok(Some(task)) => Task { details: None, ..task }.write_tuple(&mut rows).map(|()| count += 1)?,
                 Ok(None) => break,
                 Err(error) if count == 0 => return Err(error),
-                // Those that have started have to reach the worker.
+                // The tasks that were already started must reach the worker.
                 Err(_) => {
                     batch.ledger.put_last_back();
                     break;
@@ -254,7 +255,7 @@ fn not_loaded(task: &Task) -> Error {
     Error::new(Code::NotReady, format!("the master of the task has no healthy version with {} just now", task.name))
 }
 
-/// The lanes that a worker of this user takes.
+/// Returns a predicate for the lanes that a worker of this user may claim from.
 pub fn takes(state: &catalog::State, want: &Want, by: RoleId) -> impl Fn(&str, &Lane) -> bool {
     move |of, lane| match want {
         Want::Compute { handlers, suspects } => lane.has_suspects == *suspects && handlers.contains(&lane.handler),
@@ -266,7 +267,7 @@ pub fn takes(state: &catalog::State, want: &Want, by: RoleId) -> impl Fn(&str, &
     }
 }
 
-/// All that a user may know of a task.
+/// Encodes the details of a task that the user may see.
 pub fn describe(master: &Master, task: &Task, by: RoleId) -> Vec<u8> {
     let state = master.node.state();
     let waits_for = (task.state == State::Waiting).then(|| waits_for(master, &state, task));

@@ -1,8 +1,8 @@
-//! Runs the tasks that are one transaction at the master.
+//! Runs the tasks whose handler is a single transaction on the master.
 //!
-//! Most need no claim: if the master dies, neither effects nor `done` are there. A task is claimed first, as by any
-//! worker, if it runs at most once, if its handler is a procedure, which has to be prepared, or if it may be what ended
-//! the previous master: the claim is the trace by which it is found.
+//! Most need no claim: if the master fails, neither the effects nor `done` are committed. A task is claimed first, as
+//! by any worker, if it runs at most once, if its handler is a procedure, which must be prepared, or if it may have
+//! crashed the previous master. In the last case the claim is the record that identifies it after another crash.
 
 use super::batch::{self, Batch};
 use super::handler::Ending;
@@ -31,7 +31,7 @@ pub fn role_of(handler: &str) -> Option<Rc<Loaded>> {
     })
 }
 
-/// The lanes that this master can run, of suspects or of the others.
+/// Returns a predicate for the lanes that this master can run: those of suspected tasks, or the others.
 pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
     move |_, lane| {
         let runs_procedure = || is_procedure(state, &lane.handler) && !roles::memory::is_short();
@@ -39,12 +39,12 @@ pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
     }
 }
 
-/// Runs up to this many tasks. Errors: the first that kept one from being written.
+/// Runs up to `count` tasks. Errors: the first error that prevented a task from being written.
 pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> {
     let tokens: Rc<[Cell<Option<Token>>]> = vec![Cell::new(None); count].into();
-    let theirs = Rc::clone(&tokens);
+    let shared = Rc::clone(&tokens);
     let mut results =
-        batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| theirs[at].set(its)))?;
+        batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| shared[at].set(its)))?;
     let mut claimed = Vec::new();
     for (token, result) in tokens.iter().zip(&results).filter_map(|(token, result)| Some((token.get()?, result))) {
         if result.is_ok() { claimed.push(token) } else { report::unclaim(token.id, token.nonce) }
@@ -64,7 +64,7 @@ pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> 
     results.into_iter().find_map(Result::err).map_or(Ok(()), Err)
 }
 
-/// Returns the token of a task that is claimed and not run yet.
+/// Runs or claims the next task. Returns its token if it was claimed and has not run yet.
 fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<Token>> {
     let (master, state) = (batch.ledger.master, batch.ledger.state.clone());
     let Some(task) = batch.pick(takes(&state, suspects))? else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! What time does to rows: tasks become due, expire, run out of time, and are forgotten.
+//! Time-based changes to task rows: tasks become due, expire, time out, and are deleted from history.
 
 use super::batch::{self, Part, RETRY_US};
 use super::master::{self, Master};
@@ -13,29 +13,30 @@ use tasks::{Id, SECOND, State, Task};
 const HISTORY_US: i64 = 3_600 * SECOND;
 const ROWS_MAX: usize = 512;
 
-/// The tasks whose time has come.
+/// Takes the tasks whose timers have expired.
 pub fn due(master: &Master, now_us: i64) -> Vec<Id> {
     master.agenda.borrow_mut().timers.take(now_us, ROWS_MAX)
 }
 
-/// The history that is too old or too much. It gives way before new tasks are refused.
+/// Takes the finished tasks that are too old, or exceed the history limits. History is deleted before new tasks are
+/// rejected.
 pub fn surplus(master: &Master, now_us: i64) -> Vec<Id> {
-    let (state, mut agenda) = (master.node.state(), master.agenda.borrow_mut());
-    let is_too_much = agenda.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
-    let is_too_large = agenda.bytes() > master.bytes_max(&state) / 4 * 3;
-    // Whoever waits for a task gets a moment to read its end.
-    agenda.history.take(now_us - if is_too_much || is_too_large { SECOND } else { HISTORY_US }, ROWS_MAX)
+    let (state, mut index) = (master.node.state(), master.agenda.borrow_mut());
+    let is_too_much = index.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
+    let is_too_large = index.bytes() > master.bytes_max(&state) / 4 * 3;
+    // Keep a finished task for at least a second, so that waiting callers can read its result.
+    index.history.take(now_us - if is_too_much || is_too_large { SECOND } else { HISTORY_US }, ROWS_MAX)
 }
 
-/// Runs a job for each row; those for which it fails are reviewed soon. Errors: the first of these.
+/// Runs a job for each row, and schedules failed rows for a review soon. Errors: the first failure.
 pub fn for_each(master: &'static Master, ids: Vec<Id>, job: fn(&mut Part<'_, '_>, Id) -> Result<()>) -> Result<()> {
     let ids: Rc<[Id]> = ids.into();
-    let theirs = Rc::clone(&ids);
-    let results = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| job(part, theirs[at])))?;
-    let (mut agenda, mut outcome) = (master.agenda.borrow_mut(), Ok(()));
+    let shared = Rc::clone(&ids);
+    let results = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| job(part, shared[at])))?;
+    let (mut index, mut outcome) = (master.agenda.borrow_mut(), Ok(()));
     for (id, result) in ids.iter().zip(results) {
-        if result.is_err() && agenda.owns(*id) {
-            agenda.timers.set(clock::wall_us() + RETRY_US, *id);
+        if result.is_err() && index.owns(*id) {
+            index.timers.set(clock::wall_us() + RETRY_US, *id);
             outcome = outcome.and(result);
         }
     }
@@ -60,8 +61,8 @@ pub fn review(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
     Ok(())
 }
 
-/// Whether a `compute` was running when this instance last stopped in good order. Its worker may have stopped in the same
-/// way and found no master to tell, as when a whole cluster restarts.
+/// Whether a `compute` was running at this instance's last graceful shutdown. Its worker may have stopped too and found
+/// no master to report to, as when a whole cluster restarts.
 fn was_stopped_with_master(part: &Part<'_, '_>, task: &Task) -> bool {
     let handler = part.ledger.state.programs.handler(&task.name);
     handler.is_some_and(|handler| handler.kind == HandlerKind::Compute)

@@ -1,4 +1,4 @@
-//! The schedules whose cursors lie in this master's buckets, and when each is due.
+//! Tracks the schedules whose cursors are in this master's buckets, and the time at which each is due.
 
 use super::batch::{self, Part, RETRY_US};
 use super::master::Master;
@@ -18,18 +18,18 @@ const FIRED_MAX: usize = 128;
 
 #[derive(Default)]
 pub struct Timetable {
-    /// The versions of programs and tables, and the format, that the plans are of.
+    /// The versions of programs and tables, and the format, that the plans were built from.
     versions: Option<(u64, u64, Format)>,
-    /// The clock at the last look.
+    /// The wall clock at the last check.
     seen_us: i64,
-    /// Of all schedules of the tier, by their cursors.
+    /// The plans of all schedules of the tier, by cursor.
     plans: BTreeMap<Id, Rc<Plan>>,
     timers: Timers,
-    /// Cursors by the tasks whose ends they wait for.
+    /// Maps a task to the cursor that waits for it to end.
     held: BTreeMap<Id, Id>,
 }
 
-/// Whether a cursor's schedule is still there.
+/// Whether a cursor's schedule still exists.
 pub fn is_in_use(state: &State, cursor: &Task) -> bool {
     state
         .programs
@@ -38,7 +38,8 @@ pub fn is_in_use(state: &State, cursor: &Task) -> bool {
         .is_some_and(|schedule| schedule.cursor_number(&cursor.name) == cursor.number)
 }
 
-/// None for a schedule of another tier. Errors: those of its table, its key and its zone.
+/// Builds a schedule's plan; None for a schedule of another tier. Errors: those of its table, its key and its time
+/// zone.
 fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<Plan>> {
     let router = router::get()?;
     let home = router.home_of(&schedule.submission)?;
@@ -50,32 +51,33 @@ fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) 
     Ok(Some(plan))
 }
 
-/// Errors: `NoSuchTask` when the schedule with this cursor is gone, or is in another tier.
+/// Errors: `NoSuchTask` when the schedule with this cursor was dropped, or is in another tier.
 pub fn plan_of(part: &Part<'_, '_>, cursor: Id) -> Result<Rc<Plan>> {
     let plan = part.ledger.master.timetable.borrow().plans.get(&cursor).cloned();
     plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
 }
 
-/// The policy of a schedule's handler. A task whose handler is gone waits for it, and shows that.
+/// The policy of a schedule's handler, or the default if the handler is missing: the task then waits for it, and shows
+/// that.
 pub fn usual_policy(state: &State, plan: &Plan) -> Policy {
     policy_of(state, &plan.schedule.submission.task).cloned().unwrap_or_default()
 }
 
 impl Timetable {
-    /// The catalog or the buckets have changed.
-    pub fn follow(&mut self, state: &State, tier: &TierName, agenda: &mut Agenda) {
+    /// Updates the plans and timers after a change of the catalog or the buckets.
+    pub fn follow(&mut self, state: &State, tier: &TierName, index: &mut Agenda) {
         let versions = (state.programs.version, state.schema.version, state.format);
         if self.versions.replace(versions) != Some(versions) {
             self.plan(state, tier);
-            let unplanned = agenda.cursors.iter().filter(|cursor| !self.plans.contains_key(cursor));
-            unplanned.for_each(|cursor| agenda.timers.set(0, *cursor));
+            let unplanned = index.cursors.iter().filter(|cursor| !self.plans.contains_key(cursor));
+            unplanned.for_each(|cursor| index.timers.set(0, *cursor));
         }
-        self.review_all(agenda);
+        self.review_all(index);
     }
 
-    fn review_all(&mut self, agenda: &Agenda) {
+    fn review_all(&mut self, index: &Agenda) {
         (self.timers, self.held) = Default::default();
-        self.plans.keys().filter(|cursor| agenda.owns(**cursor)).for_each(|cursor| self.timers.set(0, *cursor));
+        self.plans.keys().filter(|cursor| index.owns(**cursor)).for_each(|cursor| self.timers.set(0, *cursor));
     }
 
     fn plan(&mut self, state: &State, tier: &TierName) {
@@ -92,16 +94,16 @@ impl Timetable {
         self.timers.next_us()
     }
 
-    pub fn take_due(&mut self, agenda: &Agenda, now_us: i64) -> Vec<Id> {
+    pub fn take_due(&mut self, index: &Agenda, now_us: i64) -> Vec<Id> {
         let back_us = std::mem::replace(&mut self.seen_us, now_us) - now_us;
         if back_us > SECOND && !self.plans.is_empty() {
             log::warn!("schedules: the clock has gone back by {} s", back_us / SECOND);
-            self.review_all(agenda);
+            self.review_all(index);
         }
         self.timers.take(now_us, FIRED_MAX)
     }
 
-    /// A task is over.
+    /// Wakes the schedule that waits for this task to end.
     pub fn ended(&mut self, task: Id) {
         self.held.remove(&task).inspect(|cursor| self.timers.set(0, *cursor));
     }

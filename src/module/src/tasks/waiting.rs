@@ -1,4 +1,4 @@
-//! Calls that wait at a master: for the end of a task, and for tasks to be on offer.
+//! Calls that wait on a master: for a task to end, or for tasks to become available.
 
 use super::master::{self, Master};
 use super::requests;
@@ -14,17 +14,17 @@ use wire::message::{decode, encode};
 pub const END_DOOR: &str = "picodata.peer.task_end";
 pub const OFFER_DOOR: &str = "picodata.peer.task_offer";
 
-/// Each call that waits takes one of Tarantool's 16,384 places for requests, which instances need too.
+/// Each waiting call occupies one of Tarantool's 16,384 request slots, which calls between instances need too.
 const WAITING_MAX: usize = 12_000;
 const WATCHES_RESERVED: usize = 1_000;
-/// How long a task that is not there may be a follow-up on its way.
+/// How long to wait for a missing task, which may be a follow-up that is still being delivered.
 const ARRIVAL_MS: u64 = 1_000;
 
 thread_local! {
     static WAITING: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The right to keep a call waiting, until it is dropped.
+/// A permit for one waiting call, held until dropped.
 pub struct Slot(());
 
 impl Slot {
@@ -54,14 +54,14 @@ impl Drop for Slot {
     }
 }
 
-/// `picodata.peer.task_end(id, user, milliseconds)`: the task when it is over. Errors: `Timeout`.
+/// `picodata.peer.task_end(id, user, milliseconds)`: returns the task when it has ended. Errors: `Timeout`.
 pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
     let (id, by, wait_ms): (Id, RoleId, u64) = decode(call.args())?;
     let _slot = Slot::take()?;
     call.reply(&await_end(id, by, Deadline::after_ms(wait_ms))?)
 }
 
-/// The same for a caller on this instance, which has its own `Slot`.
+/// Like `serve_end`, for a local caller that already holds a `WaitSlot`.
 pub fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let master = master::get()?;
     let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));

@@ -1,4 +1,5 @@
-//! `picodata.peer.leavers`: how much a relocation would send from here, for a dry run. It reads the tables.
+//! `picodata.peer.leavers`: estimates for a dry run how many bytes a relocation would send from this instance. Scans
+//! the tables.
 
 use crate::host::{Call, Deadline, fiber};
 use crate::moving::meter;
@@ -11,7 +12,7 @@ use model::{Code, Error, ReplicasetName, Result, TableId, Tiering};
 use std::collections::BTreeMap;
 use wire::message::{decode, encode};
 
-/// Takes tables with their next tierings, and milliseconds; returns bytes by destination.
+/// Takes tables with their new tierings, and a timeout in milliseconds; returns bytes by destination.
 pub const DOOR: &str = "picodata.peer.leavers";
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
@@ -32,7 +33,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         let mut sweep = Sweep::new(table, ALL_BUCKETS);
         while sweep.next(layout, &mut count)? {
             if deadline.has_passed() {
-                return Err(Error::new(Code::Timeout, "time ran out while rows were counted"));
+                return Err(Error::new(Code::Timeout, "timed out counting rows"));
             }
             fiber::sleep_zero();
         }

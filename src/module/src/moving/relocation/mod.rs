@@ -20,14 +20,14 @@ use std::sync::Arc;
 use troubles::Subject;
 
 const CALL_TIMEOUT_MS: u64 = 10_000;
-/// How soon a step that failed is tried again, unless the catalog changes first.
+/// The pause before a failed step is retried, unless the catalog changes first.
 const RETRY_MS: u64 = 100;
 
 thread_local! {
     static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// One master, in one tenure, in one relocation.
+/// This master's participation in one relocation, during one tenure.
 struct Party {
     node: &'static Node,
     id: u64,
@@ -35,19 +35,19 @@ struct Party {
     tenure: Tenure,
 }
 
-/// The catalog changed, on a master.
+/// Starts the relocation fiber if the catalog waits for this replicaset. Called on a master after a catalog change.
 pub(super) fn on_change(node: &'static Node, state: &State, tenure: &Tenure, replicaset: &ReplicasetName) {
     let is_due = |relocation: &&Relocation| !IS_RUNNING.get() && state.awaited(relocation).contains(replicaset);
     let Some(relocation) = state.placement.relocation.as_ref().filter(is_due) else { return };
-    let party = Party { node, id: relocation.id, replicaset: replicaset.clone(), tenure: tenure.clone() };
+    let participant = Party { node, id: relocation.id, replicaset: replicaset.clone(), tenure: tenure.clone() };
     let spawned = fiber::spawn("pico_relocation", move || {
-        party.run();
+        participant.run();
         IS_RUNNING.set(false);
         if !fiber::is_cancelled() {
             super::on_change(node, &node.state());
         }
     });
-    IS_RUNNING.set(spawned.inspect_err(|error| log::warn!("relocation: no fiber: {error}")).is_ok());
+    IS_RUNNING.set(spawned.inspect_err(|error| log::warn!("relocation: cannot start a fiber: {error}")).is_ok());
 }
 
 fn relocating_tables() -> Result<Vec<Arc<Layout>>> {
@@ -90,7 +90,7 @@ impl Party {
         self.node.propose(Op::Upkeep(done), deadline).map(drop)
     }
 
-    /// Deletes the copies that nobody may see, once the scans that began before the decision are over.
+    /// Deletes the hidden copies of rows, once the scans that began before the decision have ended.
     fn clean(&self, stage: Stage) -> Result<()> {
         storage::get()?.await_scans()?;
         failpoint::reach("relocation.cleaning");

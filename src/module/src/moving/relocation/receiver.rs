@@ -1,4 +1,4 @@
-//! `picodata.peer.relocate`: rows from another tier, stored where nobody sees them before the switch.
+//! `picodata.peer.relocate`: stores rows received from another tier. They stay hidden until the switch.
 
 use super::CALL_TIMEOUT_MS;
 use crate::host::{Call, Deadline, Exclusive, failpoint};
@@ -20,7 +20,7 @@ pub const DOOR: &str = "picodata.peer.relocate";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Content<'a> {
-    /// Delete the sender's copies among the rows of the next slice. The answer is where to go on.
+    /// Delete the sender's copies from the next slice of rows. The response is the position to continue from.
     Wipe(Sweep),
     /// A payload.
     Rows(#[serde(borrow)] &'a serde_bytes::Bytes),
@@ -40,7 +40,7 @@ thread_local! {
     static TURN: Result<Rc<Exclusive>> = Exclusive::new("other rows from another tier");
 }
 
-/// Runs what writes copies, one at a time.
+/// Runs work that writes copies, one caller at a time.
 pub(super) fn exclusively<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     TURN.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
 }
@@ -84,7 +84,7 @@ fn check_room(node: &Node, envelope: &Envelope) -> Result<()> {
     }
     Err(Error::new(
         Code::Storage,
-        format!("moves fill {} of its {} MiB, and these are in use", limit >> 20, quota >> 20),
+        format!("moves may use {} of its {} MiB of memory, and that limit is reached", limit >> 20, quota >> 20),
     )
-    .with_hint("end this with ALTER TABLE ... CANCEL MOVE, add a replicaset to its tier, and begin again"))
+    .with_hint("cancel with ALTER TABLE ... CANCEL MOVE, add a replicaset to its tier, and try again"))
 }

@@ -1,4 +1,5 @@
-//! The master that rows leave: it sends each to the owner of its next bucket, and again when it changes.
+//! The source side of a relocation: sends each row to the owner of its new bucket, and sends it again whenever it
+//! changes.
 
 use super::receiver::{self, Content, Parcel};
 use super::{CALL_TIMEOUT_MS, Party, relocating_tables};
@@ -20,9 +21,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
-/// Changed rows that are read in one turn of the loop. A source that has no more has caught up.
+/// Changed rows read between two yields. A source with no more than this many pending has caught up.
 const CHANGED_MAX: usize = 512;
-/// So has one that has sent its changes this often in a row: they do not get fewer.
+/// A source also counts as caught up after this many consecutive rounds: its backlog is not shrinking.
 const ROUNDS_MAX: u32 = 16;
 /// How long changes are gathered while other sources are still copying.
 const GATHER_MS: u64 = 10;
@@ -35,36 +36,41 @@ thread_local! {
     static PROGRESS: Cell<Option<(u64, u64, u64)>> = const { Cell::new(None) };
 }
 
-/// The latest relocation, with the bytes that were sent from here and about how many are to be.
+/// Returns the id of the latest relocation, the bytes sent from this instance, and the estimated total.
 pub fn progress() -> Option<(u64, u64, u64)> {
     PROGRESS.get()
 }
 
 struct Sender<'a> {
     party: &'a Party,
-    /// The catalog at the beginning: no bucket of the destinations changes its owner.
+    /// The catalog at the start. No bucket of the destinations changes owner during a relocation.
     state: Arc<State>,
     tracker: Rc<Tracker>,
     changed: BTreeSet<RowKey>,
-    /// What is read and not known to be stored. It is sent again in the same order, with whatever has come behind it.
+    /// Rows that were read but are not confirmed as stored. They are resent in the same order, followed by newer ones.
     outbox: BTreeMap<ReplicasetName, Payload>,
 }
 
-/// Works until the relocation is decided. After an error the copy begins again.
-pub(super) fn run(party: &Party) -> Result<()> {
-    let relocation = party.relocation()?;
+/// Runs until the relocation is decided. After an error the copy restarts.
+pub(super) fn run(participant: &Party) -> Result<()> {
+    let relocation = participant.relocation()?;
     let is_settled = |state: &State| !state.placement.moves.values().any(|record| relocation.involves(&record.tier));
-    party
-        .node
-        .wait_for(Deadline::NEVER, "moves", |state| (is_settled(state) || undecided(party).is_err()).then_some(()))?;
-    // The other tier would serve the table without their rows.
+    participant.node.wait_for(Deadline::NEVER, "moves", |state| {
+        (is_settled(state) || undecided(participant).is_err()).then_some(())
+    })?;
+    // Missing buckets are an error: the other tier would serve the table without their rows.
     storage::get()?.guard.borrow().check_present(ALL_BUCKETS)?;
     let (layouts, tracker) =
         (relocating_tables()?, Tracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
     layouts.iter().for_each(|layout| tracker.watch(layout.table.id));
     tracker.await_writes(Deadline::after_ms(CALL_TIMEOUT_MS))?;
-    let mut sender =
-        Sender { party, state: party.node.state(), tracker, changed: BTreeSet::new(), outbox: BTreeMap::new() };
+    let mut sender = Sender {
+        party: participant,
+        state: participant.node.state(),
+        tracker,
+        changed: BTreeSet::new(),
+        outbox: BTreeMap::new(),
+    };
     for to in sender.state.owners_in(&relocation.to) {
         layouts.iter().try_for_each(|layout| sender.wipe(to, layout))?;
     }
@@ -76,8 +82,8 @@ pub(super) fn run(party: &Party) -> Result<()> {
     }
 }
 
-fn undecided(party: &Party) -> Result<Relocation> {
-    Some(party.relocation()?)
+fn undecided(participant: &Party) -> Result<Relocation> {
+    Some(participant.relocation()?)
         .filter(Relocation::is_undecided)
         .ok_or_else(|| Error::new(Code::Conflict, "the relocation is decided"))
 }
@@ -87,7 +93,7 @@ fn sealed_ms(round: u32) -> u64 {
 }
 
 impl Sender<'_> {
-    /// Has a destination delete what an earlier attempt has sent: changes of that were not tracked.
+    /// Makes a destination delete the rows sent by an earlier attempt, because their changes were not tracked.
     fn wipe(&self, to: &ReplicasetName, layout: &Layout) -> Result<()> {
         let mut next = Some(Sweep::new(layout.table.id, ALL_BUCKETS));
         while let Some(sweep) = next {
@@ -140,7 +146,7 @@ impl Sender<'_> {
         Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(Reach::Rows)))
     }
 
-    /// Sends the rows that have changed, but for payloads of less than `bytes_min`. Returns how many there were.
+    /// Sends the changed rows, holding back payloads smaller than `bytes_min`. Returns the number of changed rows.
     fn send_changes(&mut self, is_sealed: bool, bytes_min: usize, deadline: Deadline) -> Result<usize> {
         self.changed.append(&mut self.tracker.take(is_sealed)?);
         let count = self.changed.len();
@@ -166,7 +172,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Sends a parcel to whoever is master, until it is stored.
+    /// Sends a request to the replicaset's current master, and retries until it succeeds or the deadline passes.
     fn deliver(&self, to: &ReplicasetName, content: &Content<'_>, deadline: Deadline) -> Result<Vec<u8>> {
         let Party { node, id, replicaset, tenure } = self.party;
         let attempt = |state: &State| {
@@ -185,7 +191,8 @@ impl Sender<'_> {
             undecided(self.party)?;
             match attempt(&node.state()) {
                 Err(error) if !deadline.has_passed() => {
-                    self.party.rest(&Error { message: format!("{to} takes no rows: {}", error.message), ..error });
+                    self.party
+                        .rest(&Error { message: format!("{to} does not accept rows: {}", error.message), ..error });
                 }
                 answer => return answer.inspect(|_| troubles::clear(Subject::Relocation)),
             }
@@ -195,7 +202,7 @@ impl Sender<'_> {
     /// Keeps the copy up to date until all sources have caught up.
     fn follow(&mut self) -> Result<Stage> {
         let (party, round) = (self.party, undecided(self.party)?.round);
-        // Users get the tables for longer than they have waited for them.
+        // Between two seals, leave the tables open for longer than they were sealed.
         let not_before = Deadline::after_ms(if round == 0 { 0 } else { sealed_ms(round) });
         let mut rounds = 0;
         loop {
@@ -215,7 +222,8 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends the rest. Returns only when the stage or the tenure is over: until then the copy may come to count.
+    /// Seals the tables and sends the remaining changes. Returns only when the stage or the tenure has ended: until
+    /// then the copy may still become the live data.
     fn seal(&mut self, stage: Stage) -> Result<()> {
         let (party, (id, round, _)) = (self.party, stage);
         let deadline = Deadline::after_ms(sealed_ms(round));
@@ -223,7 +231,7 @@ impl Sender<'_> {
         let mut finish = || {
             storage::get()?.seal(stage, deadline)?;
             failpoint::reach("relocation.sealed");
-            // Once the seal is lifted, keys are not ripe at once.
+            // Once the seal is lifted, writes resume and keys are no longer ready immediately.
             self.send_changes(!is_over(), 0, deadline)?;
             acks::settle()?;
             party.say_done(stage, deadline)?;

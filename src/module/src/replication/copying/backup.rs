@@ -1,7 +1,7 @@
-//! `picodata.backup(folder)`: this instance's data in another folder, while it serves.
+//! `picodata.backup(folder)`: copies this instance's data to another folder while it keeps serving.
 //!
-//! Tarantool writes a snapshot and keeps its files while they are copied. The identity comes last, and the folder gets its
-//! name when all of it is on the disk: an instance starts on a whole copy or not at all.
+//! Tarantool writes a snapshot and keeps its files while they are copied. The identity file is written last, and the
+//! folder gets its final name only after everything is synced, so an instance can never start from a partial copy.
 
 use super::source::copies;
 use crate::bridge;
@@ -17,10 +17,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// How long to wait for copies that other instances take.
+/// How long to wait for a copy that is being made for a joining instance.
 const TURN_MS: u64 = 60_000;
 
-/// Returns the folder and the bytes in it.
+/// Returns the folder and its size in bytes.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let target = target(call.args())?;
@@ -46,11 +46,11 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-/// The one argument: an absolute path at which there is nothing yet.
+/// Parses the only argument: an absolute path that does not exist yet.
 fn target(args: &[u8]) -> Result<PathBuf> {
     let usage = || {
         Error::new(Code::Argument, "picodata.backup takes a folder with an absolute path")
-            .with_hint("the folder is made on the machine of the instance")
+            .with_hint("the folder is created on the machine of the instance")
     };
     let mut reader = Reader::new(args);
     if reader.array_len()? != 1 {
@@ -61,18 +61,19 @@ fn target(args: &[u8]) -> Result<PathBuf> {
     if !path.is_absolute() || path.file_name().is_none() {
         return Err(usage());
     }
-    // Whatever is there stays: also a link to nowhere.
+    // Never overwrite anything, not even a dangling symlink.
     match path.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(path),
         Err(error) => Err(failed("looking for", &path, &error)),
         Ok(_) => {
-            let error = Error::new(Code::AlreadyExists, format!("there is a {} already", path.display()));
+            let error = Error::new(Code::AlreadyExists, format!("{} already exists", path.display()));
             Err(error.with_hint("name a folder that does not exist yet"))
         }
     }
 }
 
-/// Instances are copied one after the other: a bucket that moved meanwhile would be in two copies or in none.
+/// Checks that no bucket can move. Instances are backed up one at a time, so a moving bucket could end up in two
+/// backups or in none.
 fn check_buckets_rest(state: &State) -> Result<()> {
     if let Some(relocation) = &state.placement.relocation {
         let error = Error::new(Code::Conflict, format!("{} is still under way", relocation.statement));
@@ -89,9 +90,9 @@ fn check_buckets_rest(state: &State) -> Result<()> {
     ))
 }
 
-/// Has Tarantool write down what is here and keep the files.
+/// Makes Tarantool write a snapshot and keep its files. Returns their paths.
 fn keep_files(node: &Node) -> Result<Vec<PathBuf>> {
-    // The files of vinyl tables that are being changed do not fit the snapshot.
+    // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = node.schema_work.run(Deadline::after_ms(TURN_MS), || setup::call("backup", &[0x90]))?;
     let mut reader = Reader::new(&answer);
     (0..reader.array_len()?).map(|_| reader.str().map(PathBuf::from)).collect()
@@ -100,11 +101,11 @@ fn keep_files(node: &Node) -> Result<Vec<PathBuf>> {
 fn copy_all(files: Vec<PathBuf>, target: &Path) -> Result<u64> {
     let (from, to) = (restart::data_folder()?, target.to_owned());
     let identity = Identity { is_backup: true, ..restart::identity()? }.to_bytes()?;
-    // The disk may take minutes: not on a thread that queries need.
+    // Copying may take minutes, so it must not use a thread that queries need.
     let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| failed("writing", &to, &error));
     bridge::run(Deadline::NEVER, async move {
         let copied = bridge::threads::handle()?.spawn_blocking(copy).await;
-        copied.map_err(|error| Error::internal(format!("the copying of files ended: {error}")))?
+        copied.map_err(|error| Error::internal(format!("the copying of files was aborted: {error}")))?
     })
 }
 
@@ -112,12 +113,12 @@ fn copy_files(from: &Path, files: &[PathBuf], identity: &[u8], target: &Path) ->
     let mut unfinished = target.as_os_str().to_owned();
     unfinished.push(".inprogress");
     let unfinished = PathBuf::from(unfinished);
-    // Of an attempt that broke off.
+    // Remove the remains of an interrupted attempt.
     match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // It has rows and the hashes of passwords.
+    // The folder contains rows and password hashes.
     DirBuilder::new().mode(0o700).recursive(true).create(&unfinished)?;
     let copied = copy_into(from, files, identity, &unfinished).and_then(|bytes| {
         fs::rename(&unfinished, target)?;
@@ -125,7 +126,7 @@ fn copy_files(from: &Path, files: &[PathBuf], identity: &[u8], target: &Path) ->
         Ok(bytes)
     });
     if copied.is_err() {
-        // Its room may be what was missing; the first error counts.
+        // Free the disk space, which may be what ran out. Report the first error.
         let _ = fs::remove_dir_all(&unfinished);
     }
     copied

@@ -1,8 +1,8 @@
-//! The first rows of a member that has none: a copy of its master's storage, as the files that Tarantool makes of it.
+//! Initial data for a joining instance: a copy of its master's storage files.
 //!
-//! Tarantool's own way sends row by row, one system call each, and inserts row by row. Files travel in large parts and
-//! are read as at any start. The snapshot has the rows of memtx tables; those of vinyl tables are in run files, which a
-//! log of their own (vylog) lists. `source` serves them, `newcomer` fetches them before storage is open.
+//! Tarantool's own join sends rows with one system call each and inserts them one by one. Files are sent in large parts
+//! and loaded as at any start. The snapshot has the rows of memtx tables; those of vinyl tables are in run files, which
+//! the vylog lists. `source` serves the files, and `joining` fetches them before the storage is opened.
 
 pub mod backup;
 mod newcomer;
@@ -12,18 +12,18 @@ use model::{Code, Error, Result};
 pub use newcomer::copy;
 pub use source::{serve_begin, serve_read};
 
-/// `picodata.peer.copy_begin(uuid, takes_vinyl)`: makes a copy that knows the member `uuid`, or finds the last; returns
-/// name and size in bytes of its snapshot, and a list of the same for all other files. An older master returns no such
-/// list, and an older newcomer does not say that it takes one.
+/// `picodata.peer.copy_begin(uuid, takes_vinyl)`: creates a copy in which the member `uuid` is registered, or reuses
+/// the last one. Returns the name and size of its snapshot, and a list of the names and sizes of all other files. An
+/// older master returns no list, and an older joining instance omits `takes_vinyl`.
 pub const BEGIN_DOOR: &str = "picodata.peer.copy_begin";
-/// `picodata.peer.copy_read(name, offset)`: returns a part of a file, `PART_BYTES` but for the last.
+/// `picodata.peer.copy_read(name, offset)`: returns a part of a file. All parts but the last have `PART_BYTES`.
 pub const READ_DOOR: &str = "picodata.peer.copy_read";
 
 const PART_BYTES: usize = 1 << 20;
 /// Digits in the name of a file.
 const DIGITS: usize = 20;
 
-/// Errors: `Argument` for what is not the name of a file of Tarantool's storage: it would lead to other files.
+/// Errors: `Argument` unless this is the name of a Tarantool storage file: other names could reach other files.
 fn check_name(name: &str) -> Result<()> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_file = |file: &str, extensions: [&str; 2]| {
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_of_storage_have_names_that_are_taken() {
+    fn only_names_of_storage_files_are_accepted() {
         for name in ["snap", "vylog"].map(|ending| format!("{:020}.{ending}", 7)) {
             assert!(check_name(&name).is_ok(), "{name}");
             assert!(check_name(&format!("512/{name}")).is_err());

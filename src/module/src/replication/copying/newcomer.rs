@@ -1,5 +1,5 @@
-//! The newcomer's part: it fetches the files of the copy and puts its own UUID into the heads of those that say whose
-//! they are.
+//! The joining instance's side: fetches the files of the copy, and writes its own UUID into the headers that name an
+//! instance.
 
 use super::{BEGIN_DOOR, READ_DOOR, check_name};
 use crate::host::{Deadline, clock, failpoint};
@@ -11,21 +11,22 @@ use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint}
 use model::{Code, Error, Result};
 use std::time::Duration;
 
-/// How long the master may take for an answer.
+/// How long the master may take to respond.
 const ASK_TIMEOUT: Duration = Duration::from_secs(35);
-/// Runs of vinyl say whose they are too, which Tarantool does not look at.
+/// Files whose header must name this instance. Vinyl's run files also name one, but Tarantool ignores it.
 const OWNED: [&str; 2] = [".snap", ".vylog"];
-/// The line of a file's head that says whose it is; an empty line ends the head.
+/// The header line that names the instance; an empty line ends the header.
 const OWNER: &[u8] = b"\nInstance: ";
 const END_OF_HEAD: &[u8] = b"\n\n";
 
-/// Fetches what the master at `donor` has into an empty folder, as the storage of the instance `placed`.
+/// Fetches the data of the master at `donor` into an empty folder, as the storage of the instance `placed`.
 ///
-/// Errors: `NoMaster`, `Unreachable` and others after which another master may be asked; `Storage`.
+/// Errors: `NoMaster`, `Unreachable` and others after which another master may be tried; `Storage`.
 pub fn copy(config: &Config, folder: &Folder, placed: &Identity, donor: &Address) -> Result<()> {
     failpoint::reach("copy.begins");
     let began_s = clock::now_s();
-    let member = placed.member().ok_or_else(|| Error::internal("an instance without a place was to copy another"))?;
+    let member =
+        placed.member().ok_or_else(|| Error::internal("an instance that has not joined tried to copy data"))?;
     let pool = identity::pool(config, member)?;
     let fetched = fetch(&pool, folder, &placed.instance_uuid, donor);
     pool.close();
@@ -108,18 +109,18 @@ fn fetch_file(peer: &InstancePeer, folder: &Folder, uuid: &str, donor: &Address,
     file.keep()
 }
 
-fn ask(peer: &InstancePeer, door: &str, args: &[u8]) -> Result<Vec<u8>> {
-    peer.call(door, args, Priority::Normal, Deadline::after(ASK_TIMEOUT)).map_err(CallError::for_read)
+fn ask(peer: &InstancePeer, endpoint: &str, args: &[u8]) -> Result<Vec<u8>> {
+    peer.call(endpoint, args, Priority::Normal, Deadline::after(ASK_TIMEOUT)).map_err(CallError::for_read)
 }
 
-/// The beginning of a file, as one of this instance.
+/// Returns the first part of a file with the UUID in its header replaced.
 fn owned_by(uuid: &str, part: &[u8]) -> Result<Vec<u8>> {
     let find = |what: &[u8], from: usize| Some(from + part.get(from..)?.windows(what.len()).position(|at| at == what)?);
-    let strange = || Error::new(Code::Corrupted, "the head of a copied file is none that this Tarantool writes");
-    let owner = find(OWNER, 0).ok_or_else(strange)? + OWNER.len();
-    let end = find(b"\n", owner).ok_or_else(strange)?;
+    let bad_header = || Error::new(Code::Corrupted, "the header of a copied file has an unknown format");
+    let owner = find(OWNER, 0).ok_or_else(bad_header)? + OWNER.len();
+    let end = find(b"\n", owner).ok_or_else(bad_header)?;
     if find(END_OF_HEAD, 0).is_none_or(|head| head < end) {
-        return Err(strange());
+        return Err(bad_header());
     }
     Ok([&part[..owner], uuid.as_bytes(), &part[end..]].concat())
 }
@@ -131,7 +132,7 @@ mod tests {
     const HEAD: &str = "SNAP\n0.13\nVersion: 2.6.0\nInstance: aaaa\nVClock: {1: 2}\n\nrows\nInstance: b";
 
     #[test]
-    fn the_owner_of_a_file_is_replaced_in_its_head_only() {
+    fn the_instance_uuid_is_replaced_only_in_the_file_header() {
         let owned = owned_by("cc", HEAD.as_bytes()).unwrap();
         assert_eq!(owned, HEAD.replacen("aaaa", "cc", 1).into_bytes());
         assert_eq!(owned_by("cc", b"SNAP\n0.13\n\nrows\nInstance: b\n").unwrap_err().code, Code::Corrupted);

@@ -1,5 +1,5 @@
-//! The master's part: it gives the newcomer a number among the replicaset's members, has Tarantool write down what is
-//! here, and reads from these files.
+//! The master's side: assigns the joining instance a replica id, makes Tarantool write a snapshot, and serves its
+//! files.
 
 use super::{BEGIN_DOOR, PART_BYTES, check_name};
 use crate::bridge;
@@ -19,16 +19,17 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// How long these handlers work; a copy that takes longer is made all the same, and found when the newcomer asks again.
+/// The timeout of these handlers. A copy that takes longer is still finished, and is reused when the joining instance
+/// retries.
 const DOOR_TIMEOUT_MS: u64 = 30_000;
-/// How long the files of vinyl tables are kept for a newcomer that reads no more of them.
+/// How long the files of vinyl tables are kept after a joining instance last read one.
 const KEPT_MS: u64 = 60_000;
-/// A newcomer that asks more often could not open its copy, and is given another.
+/// A joining instance that requests the same copy more often could not open it, and gets a new one.
 const GIVEN_MAX: u32 = 3;
 /// Tarantool numbers the members of a replicaset from 1 to this.
 const NUMBER_MAX: u32 = 31;
 
-/// Copies for newcomers, made one at a time.
+/// Copies for joining instances, created one at a time.
 pub(super) struct Copies {
     pub(super) work: Rc<Exclusive>,
     latest: RefCell<Option<Made>>,
@@ -36,12 +37,12 @@ pub(super) struct Copies {
     kept_until: Cell<Option<Deadline>>,
 }
 
-/// A copy, and the UUIDs of the members that it knows.
+/// A finished copy, and the UUIDs of the members registered in it.
 struct Made {
     /// The files of the copy, the snapshot first.
     files: Rc<[Offered]>,
     members: BTreeSet<String>,
-    /// How often each newcomer was given it.
+    /// How often each joining instance has received it.
     given: BTreeMap<String, u32>,
 }
 
@@ -67,46 +68,46 @@ pub(super) fn copies() -> Result<&'static Copies> {
 }
 
 impl Copies {
-    /// What was made already for a newcomer that asks again, or that waited while it was made for another. A member
-    /// that was online before has acknowledged later rows, and is given a new one. Where the snapshot is gone, so is
-    /// the log behind it.
-    fn made_for(&self, newcomer: &Instance) -> Result<Option<Rc<[Offered]>>> {
+    /// Returns the latest copy if it can be reused for an instance that retries, or that waited while it was made for
+    /// another. A member that was online before has acknowledged later rows, and needs a new copy. If the snapshot was
+    /// deleted, so was the WAL after it.
+    fn made_for(&self, joining: &Instance) -> Result<Option<Rc<[Offered]>>> {
         let folder = restart::data_folder()?;
         let latest = self.latest.borrow();
         let is_there = |made: &&Made| made.files.first().is_some_and(|snapshot| folder.join(&snapshot.name).exists());
-        let is_worth_it = |made: &&Made| made.given.get(&newcomer.uuid).is_none_or(|times| *times < GIVEN_MAX);
-        let made = latest.as_ref().filter(|made| made.members.contains(&newcomer.uuid)).filter(is_there);
+        let is_worth_it = |made: &&Made| made.given.get(&joining.uuid).is_none_or(|times| *times < GIVEN_MAX);
+        let made = latest.as_ref().filter(|made| made.members.contains(&joining.uuid)).filter(is_there);
         let made = made.filter(is_worth_it);
-        let is_asking_again = newcomer.state == InstanceState::Joining;
+        let is_asking_again = joining.state == InstanceState::Joining;
         Ok(made.filter(|_| is_asking_again).map(|made| Rc::clone(&made.files)))
     }
 
-    /// Whether a newcomer may still read files of vinyl tables.
+    /// Whether a joining instance may still read files of vinyl tables.
     pub(super) fn are_read(&self) -> bool {
         self.kept_until.get().is_some()
     }
 
-    /// Keeps the files for longer, as a newcomer reads them.
+    /// Extends the time for which the files are kept, because a joining instance is reading them.
     fn keep(&self) {
         if self.kept_until.get().is_some() {
             self.kept_until.set(Some(Deadline::after_ms(KEPT_MS)));
         }
     }
 
-    fn count_given(&self, newcomer: &Instance) {
+    fn count_given(&self, joining: &Instance) {
         if let Some(made) = &mut *self.latest.borrow_mut() {
-            *made.given.entry(newcomer.uuid.clone()).or_default() += 1;
+            *made.given.entry(joining.uuid.clone()).or_default() += 1;
         }
     }
 
-    /// Lets Tarantool delete the files of vinyl tables once no newcomer reads them any more.
+    /// Lets Tarantool delete the files of vinyl tables once no joining instance reads them.
     fn release_when_unread(&self) {
         while let Some(until) = self.kept_until.get()
             && !fiber::is_cancelled()
         {
             fiber::sleep(until.left_s());
             let released = self.work.run(Deadline::NEVER, || {
-                // A newcomer has read on, or another copy was made meanwhile.
+                // A joining instance has read more, or another copy was made meanwhile.
                 if self.kept_until.get().is_some_and(|until| !until.has_passed()) {
                     return Ok(());
                 }
@@ -115,7 +116,7 @@ impl Copies {
                 setup::call("release_copy", &[0x90]).map(drop)
             });
             if let Err(error) = released {
-                log::warn!("copying: files for newcomers stay: {error}");
+                log::warn!("copying: cannot release the files kept for joining instances: {error}");
             }
         }
     }
@@ -125,10 +126,10 @@ pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
-    let newcomer = newcomer(node, reader.str()?)?;
+    let joining = joining_member(node, reader.str()?)?;
     let takes_vinyl = count > 1 && reader.bool()?;
     let copies = copies()?;
-    let made = || copies.made_for(&newcomer);
+    let made = || copies.made_for(&joining);
     let files = match made()? {
         Some(files) => files,
         None => copies.work.run(Deadline::after_ms(DOOR_TIMEOUT_MS), || match made()? {
@@ -137,10 +138,10 @@ pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
         })?,
     };
     copies.keep();
-    copies.count_given(&newcomer);
+    copies.count_given(&joining);
     let Some((snapshot, others)) = files.split_first() else { return Err(Error::internal("a copy without files")) };
     if !takes_vinyl && has_vinyl(node) {
-        let message = format!("instance \"{}\" runs an older version, which can not copy vinyl tables", newcomer.name);
+        let message = format!("instance \"{}\" runs an older version, which cannot copy vinyl tables", joining.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("start it with the version of its master"));
     }
     let mut reply = Vec::new();
@@ -166,7 +167,7 @@ pub fn serve_read(call: &mut Call<'_>) -> Result<()> {
     let path = restart::data_folder()?.join(name);
     let offset = reader.uint()?;
     copies()?.keep();
-    // A disk may take its time.
+    // Read on a worker thread: the disk may be slow.
     let part = bridge::run(Deadline::after_ms(DOOR_TIMEOUT_MS), async move { read(&path, offset) })?;
     let mut reply = Vec::with_capacity(part.len() + 5);
     write_bin(&mut reply, &part);
@@ -178,14 +179,14 @@ fn has_vinyl(node: &Node) -> bool {
     node.state().schema.tables.values().any(|table| table.engine == Engine::Vinyl)
 }
 
-/// Errors: `NoMaster` when this is not the master of the newcomer's replicaset.
-fn newcomer(node: &Node, uuid: &str) -> Result<Instance> {
+/// Returns the joining instance's record. Errors: `NoMaster` when this is not the master of its replicaset.
+fn joining_member(node: &Node, uuid: &str) -> Result<Instance> {
     let state = node.state();
     let record = state.topology.instance(&node.me.name)?;
     let member = state.topology.members(&record.replicaset).find(|member| member.uuid == uuid);
     member.filter(|_| !space::is_read_only()).cloned().ok_or_else(|| {
         let message =
-            format!("instance \"{}\" is not the master that {BEGIN_DOOR} is asked of for {uuid}", node.me.name);
+            format!("instance \"{}\" cannot serve {BEGIN_DOOR}: it is not the master of {uuid}", node.me.name);
         Error::new(Code::NoMaster, message)
     })
 }
@@ -195,7 +196,7 @@ fn make(node: &'static Node) -> Result<Rc<[Offered]>> {
     let members = register(node)?;
     failpoint::reach("copy.registered");
     let write = || setup::call("copy", &[0x90]);
-    // The files of vinyl tables that are being changed do not fit the snapshot.
+    // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = match has_vinyl(node) {
         true => node.schema_work.run(Deadline::after_ms(DOOR_TIMEOUT_MS), write)?,
         false => write()?,
@@ -208,7 +209,7 @@ fn make(node: &'static Node) -> Result<Rc<[Offered]>> {
     }
     let paths: Vec<PathBuf> = (0..count).map(|_| reader.str().map(PathBuf::from)).collect::<Result<_>>()?;
     let folder = restart::data_folder()?;
-    // There may be thousands.
+    // Read the sizes on a worker thread: there may be thousands of files.
     let measured = async move { paths.iter().map(|path| Offered::new(&folder, path)).collect::<Result<Vec<_>>>() };
     let files: Rc<[Offered]> = bridge::run(Deadline::after_ms(DOOR_TIMEOUT_MS), measured)?.into();
     failpoint::reach("copy.made");
@@ -227,8 +228,8 @@ impl Offered {
     }
 }
 
-/// A member that is to follow this instance has to have a number, also in the rows that it begins with: gives one to
-/// each member that has none, and returns the UUIDs of those that have one.
+/// Assigns a replica id to each member that has none, and returns the UUIDs of all that have one. A member needs an id
+/// to follow this instance, and the id must be in its initial snapshot.
 fn register(node: &Node) -> Result<BTreeSet<String>> {
     let state = node.state();
     let replicaset = &state.topology.instance(&node.me.name)?.replicaset;
@@ -241,7 +242,7 @@ fn register(node: &Node) -> Result<BTreeSet<String>> {
         }
         let number = free.next().ok_or_else(|| {
             Error::new(Code::LimitExceeded, format!("a replicaset has {NUMBER_MAX} members at most"))
-                .with_hint("expel a member, or let the newcomer join another tier")
+                .with_hint("expel a member, or let the new instance join another tier")
         })?;
         let mut row = Vec::new();
         write_array_len(&mut row, 2);
@@ -253,7 +254,7 @@ fn register(node: &Node) -> Result<BTreeSet<String>> {
     Ok(uuids)
 }
 
-/// A part of a file; shorter than others where it ends.
+/// Reads a part of a file; the last part may be shorter.
 fn read(path: &Path, offset: u64) -> Result<Vec<u8>> {
     let mut part = vec![0; PART_BYTES];
     let mut filled = 0;
@@ -271,5 +272,5 @@ fn read(path: &Path, offset: u64) -> Result<Vec<u8>> {
 }
 
 fn failed(path: &Path, error: &std::io::Error) -> Error {
-    Error::new(Code::Storage, format!("the file {} can not be read: {error}", path.display()))
+    Error::new(Code::Storage, format!("the file {} cannot be read: {error}", path.display()))
 }

@@ -1,5 +1,5 @@
-//! RPCs by which the leader says which member this instance follows: none from now on (`fence`), or the master of a
-//! term (`follow`), for which one of Tarantool's numbers for members has to be free (`make_room`).
+//! RPCs with which the Raft leader controls this instance's replication: stop following any member (`fence`), follow
+//! the master of a term (`follow`), or free replica ids for a joining instance (`make_room`).
 
 use super::{check, clock, diverged, note, replicaset};
 use crate::host::{Call, Deadline, IteratorKind, Space, failpoint, fiber, space, version};
@@ -17,16 +17,16 @@ pub const FOLLOW_DOOR: &str = "picodata.peer.follow";
 pub const FENCE_DOOR: &str = "picodata.peer.fence";
 pub const ROOM_DOOR: &str = "picodata.peer.make_room";
 
-/// How long a handler works; the leader asks again.
+/// The timeout of a handler; the leader retries.
 const DOOR_TIMEOUT_MS: u64 = 5_000;
-/// How long a member may take to reach what the old master has, and how often it looks.
+/// How long a member may take to catch up with the old master, and how often it checks.
 const REACH_TIMEOUT_MS: u64 = 500;
 const REACH_LOOK_S: f64 = 0.001;
-/// How long the process at the master's address may take to say who it is.
+/// How long the process at the master's address may take to identify itself.
 const IDENTIFY_TIMEOUT_MS: u64 = 200;
 /// How long an instance may take to pull rows of its own that it has lost.
 const OWN_ROWS_TIMEOUT_MS: u64 = 4_000;
-/// The space in which Tarantool numbers the members of a replicaset.
+/// Tarantool's `_cluster`, which assigns replica ids to the members of a replicaset.
 pub const SPACE_OF_MEMBERS: Space = Space(320);
 
 pub fn follow_args(replicaset: &ReplicasetName, term: u64, peers: &BTreeSet<String>) -> Vec<u8> {
@@ -39,8 +39,8 @@ pub fn follow_args(replicaset: &ReplicasetName, term: u64, peers: &BTreeSet<Stri
     args
 }
 
-/// `picodata.peer.follow(replicaset, term, peers)`: follows these members, the master of a term, and no others, after
-/// looking whether all rows here are of its history.
+/// `picodata.peer.follow(replicaset, term, peers)`: checks that this instance has not diverged, then replicates only
+/// from `peers`, the master of the term.
 pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
@@ -53,15 +53,15 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
     let deadline = Deadline::after_ms(DOOR_TIMEOUT_MS);
     super::get()?.work.run(deadline, || {
         await_term(node, &replicaset, term, deadline)?;
-        // A term begins before it has a master. What it keeps, which is looked at below and never again, comes with
-        // that.
+        // A term begins before it has a master. Its switch point, which is checked only once, below, is set together
+        // with the master.
         node.wait_for(deadline, "the master of the new term", |state| {
             let now = state.topology.replicasets.get(&replicaset)?;
             (now.master.is_some() || now.master_term > term).then_some(())
         })?;
         await_term(node, &replicaset, term, deadline)?;
         if node.state().topology.replicaset(&replicaset)?.master.as_ref() == Some(&node.me.name) {
-            return Err(Error::new(Code::Conflict, "a master follows nobody"));
+            return Err(Error::new(Code::Conflict, "a master cannot follow another member"));
         }
         let wanted = Some((term, peers));
         if *node.facts.follows.borrow() == wanted {
@@ -71,7 +71,7 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
         failpoint::reach("follow.asked");
         follow_nobody(node, 0)?;
         failpoint::reach("follow.unfollowed");
-        // A row that passes through the log behind everything that was received before.
+        // This write reaches the WAL after every row that was received before.
         notes::write_number(notes::FENCE_KEY, term)?;
         failpoint::reach("follow.marked");
         let rows = check(node)?;
@@ -112,8 +112,8 @@ pub fn fence_args(replicaset: &ReplicasetName, term: u64, reach: Option<&Vclock>
     Ok(args)
 }
 
-/// `picodata.peer.fence(replicaset, term, reach)`: stops following all members, after a short time in which to reach
-/// the rows that the old master has, then says which rows are here.
+/// `picodata.peer.fence(replicaset, term, reach)`: waits briefly to catch up with the old master's vector clock
+/// `reach`, stops following all members, and reports this instance's vector clock.
 pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
@@ -143,15 +143,15 @@ pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
         node.facts.changed.notify_all();
         Ok(())
     })?;
-    // The catalog may have gone on meanwhile.
+    // The catalog may have changed meanwhile.
     node.mastership.wake();
     Ok(())
 }
 
-/// Waits until these rows are here, but not for long: writes wait meanwhile. Returns whether they are.
+/// Waits for this vector clock, briefly because writes are blocked meanwhile. Returns whether it was reached.
 fn reach(wanted: &Vclock, timeout_ms: u64) -> Result<bool> {
     let deadline = Deadline::after_ms(timeout_ms);
-    // Tarantool does not tell when it has applied a row.
+    // Poll: Tarantool gives no notification when it applies a row.
     loop {
         if clock()?.clock.covers(wanted) {
             return Ok(true);
@@ -178,7 +178,7 @@ fn past(replicaset: &ReplicasetName, term: u64) -> Error {
     Error::new(Code::Conflict, format!("replicaset \"{replicaset}\" is past the change of master to term {term}"))
 }
 
-/// Stops pulling rows from all members, in the name of a term.
+/// Stops replicating from all members, and records the term that required it.
 pub fn follow_nobody(node: &Node, term: u64) -> Result<()> {
     let wanted = Some((term, BTreeSet::new()));
     if *node.facts.follows.borrow() != wanted {
@@ -188,7 +188,7 @@ pub fn follow_nobody(node: &Node, term: u64) -> Result<()> {
     Ok(())
 }
 
-/// Stops following the members and follows the same ones again.
+/// Restarts replication from the same members.
 pub fn again(node: &Node) -> Result<()> {
     let Some((_, peers)) = node.facts.follows.borrow().clone() else { return Ok(()) };
     let addresses: Vec<Address> = peers.iter().map(|peer| peer.parse()).collect::<Result<_>>()?;
@@ -196,12 +196,11 @@ pub fn again(node: &Node) -> Result<()> {
     pull(node, &clock()?, &addresses)
 }
 
-/// Begins to pull rows from these members; those of this instance's own too, when a log that lost its end has them no
-/// more.
+/// Starts replicating from these members. Also fetches this instance's own rows if its WAL has lost its tail.
 fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
     let state = node.state();
     let last = replicaset(node, &state).and_then(|replicaset| replicaset.history.last());
-    let kept = last.map_or(0, |cut| cut.kept.clock.get(rows.number));
+    let kept = last.map_or(0, |switch_point| switch_point.kept.clock.get(rows.number));
     let mine = rows.clock.get(rows.number);
     if mine >= kept {
         return box_cfg::set_replication(&node.config, members);
@@ -219,12 +218,12 @@ fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
     if pulled? {
         return Ok(());
     }
-    // Tarantool would leave them out from now on: the leader asks again.
+    // Tarantool would skip those rows from now on, so stop; the leader retries.
     box_cfg::set_replication(&node.config, &[])?;
-    Err(Error::new(Code::Timeout, "the rows that this instance's log has lost did not come in time"))
+    Err(Error::new(Code::Timeout, "timed out fetching the rows that this instance's log has lost"))
 }
 
-/// Has the master of a replicaset forget members that the catalog does not know any more, as of an entry of the log.
+/// Makes a master free the replica ids of members that are no longer in the catalog as of Raft index `index`.
 pub fn make_room(node: &'static Node, master: &InstanceName, index: u64, deadline: Deadline) -> Result<()> {
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
@@ -232,15 +231,15 @@ pub fn make_room(node: &'static Node, master: &InstanceName, index: u64, deadlin
     node.ask(master, ROOM_DOOR, &args, deadline)
 }
 
-/// `picodata.peer.make_room(index)`: Tarantool has 31 numbers for the members of a replicaset and gives a newcomer one
-/// that is free, so those of members that have left or discarded their data are given back.
+/// `picodata.peer.make_room(index)`: frees the replica ids of members that have left or discarded their data. Tarantool
+/// has only 31 per replicaset, and a joining instance needs a free one.
 pub fn serve_make_room(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let index = reader.uint()?;
     if !node.raft.wait_applied(index, Deadline::after_ms(DOOR_TIMEOUT_MS)) {
-        return Err(Error::new(Code::Timeout, "the master did not learn of the newcomer in time"));
+        return Err(Error::new(Code::Timeout, "the master did not learn of the joining instance in time"));
     }
     if space::is_read_only() {
         return Err(Error::new(Code::NoMaster, format!("instance {} is not the master", node.me.name)));
@@ -261,14 +260,14 @@ pub fn serve_make_room(call: &mut Call<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The members as Tarantool numbers them, with their UUIDs.
+/// The members' replica ids, with their UUIDs.
 pub fn numbers() -> Result<Vec<(u32, String)>> {
     let mut walk = SPACE_OF_MEMBERS.iterate(0, IteratorKind::All, &[0x90])?;
     let (mut numbers, mut tuple) = (Vec::new(), Vec::new());
     while walk.copy_next(&mut tuple)? {
         let mut reader = Reader::new(&tuple);
         reader.array_len()?;
-        let number = u32::try_from(reader.uint()?).map_err(|_| Error::internal("a member has a huge number"))?;
+        let number = u32::try_from(reader.uint()?).map_err(|_| Error::internal("a replica id is out of range"))?;
         numbers.push((number, reader.str()?.to_owned()));
         tuple.clear();
     }

@@ -1,13 +1,13 @@
-//! Whether this instance's rows are a part of its replicaset's history, and which members it may follow for that.
+//! Checks that this instance's rows belong to its replicaset's history, and controls which members it replicates from.
 //!
-//! An instance notes the last term whose master it followed or was. Before it follows the master of a later term it
-//! stops following any member, and compares its rows with what the changes of master since then have kept. When it has
-//! others it has diverged (`stray`): it follows no member, is never ready, and rejoins without data as soon as it has
-//! no vote (`rejoin`). At a start it asks the others for the changes of master before it reads its rows (`question`,
-//! `start::early`).
+//! An instance records the last term in which it was master or followed the master. Before it follows the master of a
+//! later term, it stops replicating and compares its vector clock with the switch points since then. If it has rows
+//! past one of them it has diverged: it follows no member, never becomes ready, and rejoins without data as soon as it
+//! is not a Raft voter (`rejoin`). At startup it requests the history from other instances before it loads its rows
+//! (`request`, `start::early`).
 //!
-//! Following can also end because a row could not be read or applied. Tarantool leaves it at that; here it is started
-//! again, and an instance that fails again and again rejoins without data too.
+//! Replication can also stop because a row could not be read or applied. Tarantool does not retry; this module restarts
+//! it, and an instance that keeps failing also rejoins without data.
 
 mod follow;
 mod question;
@@ -32,32 +32,32 @@ pub use follow::{
 };
 pub use question::{HISTORY_DOOR, HistoryAnswer, HistoryRequest, serve_history};
 
-/// How often following is started again in a row, with which pause, before the instance rejoins without data.
+/// Maximum consecutive restarts of replication before the instance rejoins without data, and the pause between them.
 const REPAIRS_MAX: u32 = 5;
 const REPAIR_PAUSE_S: f64 = 0.5;
-/// What Tarantool says where there is no room for a row: a copy of all rows would not find any either.
+/// Tarantool's messages for a full disk or full memory. Rejoining would not help: a full copy would not fit either.
 const OUT_OF_ROOM: [&str; 2] = ["Failed to write to disk", "Failed to allocate"];
-/// What it says when the master's log does not reach back to the rows that are here: no other attempt finds more.
+/// Tarantool's message when the master's WAL no longer reaches back to this instance's rows. Retrying cannot help.
 const LOG_GAP: &str = "Missing .xlog file";
 /// A pause after something went wrong.
 const REST_S: f64 = 0.1;
 
 struct Lineage {
-    /// The last term whose master this instance followed or was.
+    /// The last term in which this instance was master or followed the master.
     seen: Cell<u64>,
-    /// Why its rows are not of the replicaset's history.
+    /// The reason why this instance has diverged, if it has.
     stray: RefCell<Option<String>>,
-    /// Whether that is so because of rows in its log, which the next incarnation would find too.
+    /// Whether the cause is rows in its WAL, which the next incarnation would find too.
     has_tail: Cell<bool>,
     /// How many instances the catalog knew at its last change.
     members: Cell<usize>,
     /// How many rows it had written itself at its last report as a replica.
     own_rows: Cell<u64>,
-    /// What the note beside the storage says.
+    /// The content of the `Followed` file in the data folder.
     followed: RefCell<Option<Followed>>,
-    /// Changes of which members it follows, one at a time.
+    /// Serializes changes to the replication sources.
     work: Rc<Exclusive>,
-    /// Why following has ended, while it should go on; how often in a row that was, and when it is started again.
+    /// The error that stopped replication, the number of consecutive restarts, and the time of the next one.
     failure: RefCell<Option<String>>,
     repairs: Cell<u32>,
     repair_at_s: Cell<f64>,
@@ -68,7 +68,7 @@ thread_local! {
     static LINEAGE: OnceCell<&'static Lineage> = const { OnceCell::new() };
 }
 
-/// Reads the note. `joined_in` is the term of the master that the data was copied from, if it was.
+/// Loads the last seen term. `joined_in` is the term of the master that the data was copied from, if any.
 pub fn open(joined_in: u64) -> Result<()> {
     let lineage = Lineage {
         seen: Cell::new(notes::read_number(notes::SEEN_KEY)?.max(joined_in)),
@@ -99,24 +99,27 @@ pub fn is_stray() -> bool {
     get().is_ok_and(Lineage::is_stray)
 }
 
-/// Has the fiber look whether the rows are still of the history.
+/// Wakes the fiber that checks for divergence.
 pub fn wake(node: &Node) {
     if let Ok(lineage) = get() {
         lineage.due.wake();
-        // Where it waits once the instance has diverged, which may be found before the incarnation is known.
+        // A diverged instance's fiber waits on this event instead; divergence may be found before the incarnation is
+        // known.
         node.raft.changed.notify_all();
     }
 }
 
-/// How many rows a replica has written itself, seen with each report. More than before have to be looked at.
+/// Records how many rows this replica has written itself. Called with each report; a change triggers a divergence
+/// check.
 pub fn saw_own_rows(count: u64) {
     get().into_iter().filter(|lineage| lineage.own_rows.replace(count) != count).for_each(|lineage| lineage.due.wake());
 }
 
-/// How the link to the master is, seen with each report: whether it stands, or why it has ended for good.
-pub fn saw_link(stands: bool, failure: Option<&str>) {
+/// Records the state of the replication link to the master: connected, or stopped with an error. Called with each
+/// report.
+pub fn saw_link(is_connected: bool, failure: Option<&str>) {
     let Ok(lineage) = get() else { return };
-    if stands {
+    if is_connected {
         lineage.repairs.set(0);
         return;
     }
@@ -133,11 +136,11 @@ impl Lineage {
     }
 }
 
-/// Notes that this instance follows, or is, the master of a term; on disk before anything comes of it.
+/// Durably records that this instance is, or follows, the master of a term. Must precede any write in that term.
 fn note(node: &Node, term: u64) -> Result<()> {
     let seen = &get()?.seen;
     if term > seen.get() {
-        // The next start may know of a later term than the data does, not of an earlier one.
+        // Write the file first: at the next start it may have a later term than the data, but not an earlier one.
         keep_followed(node, term)?;
         notes::write_number(notes::SEEN_KEY, term)?;
         seen.set(term);
@@ -145,8 +148,8 @@ fn note(node: &Node, term: u64) -> Result<()> {
     Ok(())
 }
 
-/// Has the note beside the storage say this term, and where the other members are now. Where it can not be written
-/// there is none: it is a shortcut of the next start.
+/// Writes the term and the other members' addresses to the `Followed` file. If that fails the file is deleted: it only
+/// speeds up the next start.
 fn keep_followed(node: &Node, term: u64) -> Result<()> {
     let state = node.state();
     let others = state.topology.instances.values().filter(|other| other.name != node.me.name && other.stays());
@@ -155,7 +158,7 @@ fn keep_followed(node: &Node, term: u64) -> Result<()> {
     if get()?.followed.borrow().as_ref() == Some(&followed) {
         return Ok(());
     }
-    // Not synced, so it takes no longer than the calls; once for each change of master.
+    // The file is not synced, so this is fast, and it happens once per change of master.
     let path = restart::data_folder()?;
     if let Err(error) = folder::keep_followed(&path, &followed) {
         log::warn!("lineage: {error}");
@@ -177,7 +180,7 @@ pub fn start(node: &'static Node) -> Result<()> {
                 continue;
             }
             if lineage.is_stray() {
-                // Whether it has a vote changes without a change of the catalog.
+                // Voter status can change without a catalog change.
                 node.raft.changed.wait(Deadline::NEVER);
                 continue;
             }
@@ -187,7 +190,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed.
+/// Triggers a divergence check if a catalog change requires one.
 pub fn on_change(node: &'static Node, state: &State) {
     let Ok(lineage) = get() else { return };
     let is_past = replicaset(node, state).is_some_and(|replicaset| replicaset.history.is_past(lineage.seen.get()));
@@ -197,14 +200,15 @@ pub fn on_change(node: &'static Node, state: &State) {
     }
 }
 
-/// Such an instance goes the way of one that has diverged. A newcomer's catalog may still be about its former data.
+/// Whether this instance is being transferred to another replicaset, which is handled like divergence. The UUID is
+/// compared because a joining instance's catalog may still describe its former data.
 fn is_set_free(node: &Node, state: &State) -> bool {
     state.topology.instances.get(&node.me.name).is_some_and(|me| me.uuid == node.me.uuid && me.transfer.is_some())
 }
 
-/// Looks whether this instance has diverged, and does what is to be done about it then.
+/// Checks whether this instance has diverged; if so, stops replication and rejoins when possible.
 fn look(node: &'static Node) -> Result<()> {
-    // Before the cluster has counted this incarnation, the catalog on disk may be long past.
+    // Until the cluster has registered this incarnation, the catalog on disk may be far out of date.
     if node.facts.incarnation.get() == 0 {
         return Ok(());
     }
@@ -218,7 +222,7 @@ fn look(node: &'static Node) -> Result<()> {
     }
     if !get()?.is_stray() {
         match check(node) {
-            // What is to be done about it follows.
+            // Divergence is handled below.
             Err(error) if error.code == Code::Conflict => {}
             other => drop(other?),
         }
@@ -230,16 +234,16 @@ fn look(node: &'static Node) -> Result<()> {
     Ok(())
 }
 
-/// Starts following again where that has ended.
+/// Restarts replication if it has stopped with an error.
 fn repair(node: &'static Node) -> Result<()> {
     let lineage = get()?;
     let Some(failure) = lineage.failure.take() else { return Ok(()) };
-    // Only a failure with the master itself says something about the rows here.
+    // Only an error from the actual master says anything about the local rows.
     match follow::is_master_there(node) {
         Some(true) => {}
-        // The leader names the master again.
+        // The leader will send `follow` again.
         Some(false) => return lineage.work.run(Deadline::NEVER, || follow_nobody(node, 0)),
-        // The next report brings the failure back.
+        // The next report records the error again.
         None => return Ok(()),
     }
     if !OUT_OF_ROOM.iter().any(|words| failure.contains(words)) {
@@ -252,41 +256,41 @@ fn repair(node: &'static Node) -> Result<()> {
     lineage.work.run(Deadline::NEVER, || follow::again(node))
 }
 
-/// Has this instance rejoin without data, because it can not get through its master's log.
+/// Makes this instance rejoin without data, because it cannot replay its master's WAL.
 pub fn give_up(node: &Node, failure: String) -> Result<()> {
-    log::error!("this instance can not follow its master: {failure}; it rejoins without data");
+    log::error!("this instance cannot follow its master: {failure}; it rejoins without data");
     get()?.stray.replace(Some(failure));
     node.facts.changed.notify_all();
     wake(node);
     Ok(())
 }
 
-/// Returns the rows that are here, or refuses when they are not of the replicaset's history.
+/// Returns this instance's vector clock, after checking it against the replicaset's history.
 ///
-/// Errors: `Conflict` for a diverged instance, which is known to be one from then on.
+/// Errors: `Conflict` when the instance has diverged; it stays marked as diverged.
 fn check(node: &Node) -> Result<Kept> {
     let kept = clock()?;
     let state = node.state();
     let Some(replicaset) = replicaset(node, &state) else { return Ok(kept) };
     let is_master = replicaset.master.as_ref() == Some(&node.me.name);
     let (history, seen) = (&replicaset.history, get()?.seen.get());
-    let stray = history.stray(seen, &kept.clock).or_else(|| history.late(seen, &kept));
-    match stray.filter(|_| !is_master) {
+    let divergence = history.stray(seen, &kept.clock).or_else(|| history.late(seen, &kept));
+    match divergence.filter(|_| !is_master) {
         None => Ok(kept),
-        Some(stray) => {
+        Some(divergence) => {
             if !get()?.is_stray() {
                 log::error!(
-                    "this instance has diverged, with rows that were never acknowledged: {stray}; \
+                    "this instance has diverged, with rows that were never acknowledged: {divergence}; \
                      it rejoins without data"
                 );
             }
-            Err(diverged(node, stray.to_string()))
+            Err(diverged(node, divergence.to_string()))
         }
     }
 }
 
-/// Notes that the rows in this instance's log do not go with the replicaset's history, which the next incarnation would
-/// find too. Returns the error that says so.
+/// Marks this instance as diverged because of rows in its WAL, which the next incarnation would find too. Returns the
+/// error to report.
 fn diverged(node: &Node, reason: String) -> Error {
     let error = Error::new(Code::Conflict, format!("instance \"{}\" has diverged: {reason}", node.me.name));
     if let Ok(lineage) = get() {
@@ -303,7 +307,7 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
     state.topology.replicasets.get(&record.replicaset)
 }
 
-/// This instance's number, and the rows that it has.
+/// This instance's replica id and vector clock.
 pub fn clock() -> Result<Kept> {
     let answer = setup::call("clock", &[0x90])?;
     let (number, clock) =
@@ -311,7 +315,7 @@ pub fn clock() -> Result<Kept> {
     Ok(Kept::new(number, clock))
 }
 
-/// This instance is to take writes as the master of a term: it stops following others, and notes the term first.
+/// Prepares this instance to accept writes as the master of a term: stops replication and records the term.
 pub fn lead(node: &Node, term: u64) -> Result<()> {
     get()?.work.run(Deadline::NEVER, || {
         failpoint::reach("lead.begins");

@@ -1,5 +1,5 @@
-//! `picodata.peer.history`: what an instance that is about to start has to know to find out whether it has diverged,
-//! and whether it may discard its data.
+//! `picodata.peer.history`: gives a starting instance the facts it needs to decide whether it has diverged, and whether
+//! it may discard its data.
 
 use crate::host::{Call, Deadline, Parked, failpoint};
 use crate::node::awake;
@@ -13,9 +13,9 @@ use wire::message::{decode, encode};
 
 pub const HISTORY_DOOR: &str = "picodata.peer.history";
 
-/// How long a majority may take to confirm what this member knows.
+/// How long a Raft majority may take to confirm that this member's catalog is current.
 const CONFIRM_TIMEOUT_MS: u64 = 1_000;
-/// The longest that an answer waits for the vote to be taken.
+/// Maximum time that a response waits for the instance to lose its Raft vote.
 const WAIT_MS_MAX: u64 = 2_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,23 +24,23 @@ pub struct HistoryRequest {
     pub name: String,
     pub instance_uuid: String,
     pub raft_id: u64,
-    /// How long the answer may wait until the instance can be spared.
+    /// How long the response may wait for the instance to become dispensable.
     pub wait_ms: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HistoryAnswer {
-    /// The instance's incarnation that the cluster counted last.
+    /// The instance's last incarnation registered in the catalog.
     pub incarnation: u64,
-    /// Where the governor asks for its reports.
+    /// The address at which the governor polls it.
     pub address: String,
-    /// The changes of master of its replicaset.
+    /// The switch points of its replicaset.
     pub history: History,
-    /// Whether the instance is master, or no other has all that its replicaset has acknowledged.
+    /// Whether the instance is master, or the only member that has all acknowledged writes.
     pub is_needed: bool,
     pub is_voter: bool,
-    /// Whether it counts as online, and could be given its vote back. Only a report of its own brings one back that is
-    /// offline.
+    /// Whether it counts as online, and so could become a voter again. An offline instance comes back only through its
+    /// own report.
     pub is_online: bool,
 }
 
@@ -51,14 +51,14 @@ impl HistoryAnswer {
     }
 }
 
-/// Returns what a majority knows at the time of the question, or later.
+/// Responds from a catalog that is at least as new as the request.
 pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let request: HistoryRequest = decode(reader.bin()?)?;
     node.me.member().check_cluster_id(&request.cluster_id)?;
-    // A vote that this member has not heard of yet would count, and be lost.
+    // Catch up first: the instance may have become a voter, and that vote would be lost with its data.
     node.raft.catch_up(Deadline::after_ms(CONFIRM_TIMEOUT_MS))?;
     failpoint::reach("history.confirmed");
     awake::announce(node, &answer(node, &request)?.address, None)?;
@@ -80,7 +80,10 @@ fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryAnswer> {
     let instance = state.topology.instance(&name)?;
     let is_same = instance.uuid == request.instance_uuid && instance.raft_id == request.raft_id;
     if !is_same || instance.state == InstanceState::Expelled {
-        return Err(Error::new(Code::NoSuchInstance, format!("this instance \"{name}\" is no member any more")));
+        return Err(Error::new(
+            Code::NoSuchInstance,
+            format!("this instance \"{name}\" is no longer a member of the cluster"),
+        ));
     }
     let replicaset = state.topology.replicaset(&instance.replicaset)?;
     Ok(HistoryAnswer {

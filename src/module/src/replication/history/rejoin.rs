@@ -1,9 +1,9 @@
-//! A diverged instance discards its data and rejoins under its name: as soon as it has no vote in Raft, because its
-//! votes and its log go with the data, and as soon as another instance is there to ask.
+//! Makes a diverged instance discard its data and rejoin under the same name. It waits until it is not a Raft voter,
+//! because its votes and its log are discarded too, and until another instance is available to join through.
 //!
-//! What it knows of its vote may be old. An incarnation that has called itself ready may be on its way to become
-//! online, and a voter, without having heard of it: then the process restarts first, and the next incarnation never
-//! calls itself ready.
+//! Its knowledge of its voter status may be stale: an incarnation that has reported itself ready may be about to become
+//! online, and a voter, without knowing it. In that case the process restarts first, and the next incarnation never
+//! reports itself ready.
 
 use crate::host::process;
 use crate::local::restart;
@@ -22,7 +22,7 @@ pub fn begin_if_possible(node: &'static Node) -> Result<()> {
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != me.name);
     let members: BTreeSet<Address> = others.filter_map(|other| other.address.parse().ok()).collect();
     if super::get()?.has_tail.get() && node.facts.was_ready.get() {
-        log::warn!("instance {} restarts first, so that no other counts on it", node.me.name);
+        log::warn!("instance {} restarts first, so that no other instance relies on it", node.me.name);
         return Err(process::begin_again());
     }
     log::warn!("instance {} discards its data and rejoins", node.me.name);

@@ -37,7 +37,7 @@ def test_role_files_may_have_a_byte_order_mark_and_crlf(cluster, tmp_path, encod
     assert role("call", f"{encoding}.hello", '["a:b"]', at) == '"Grüß, a:b!"\n'
     assert cluster[0].sql(f"SELECT * FROM {encoding}_counters") == []
     for wrong in ("21", '{"n":1}'):
-        assert "are an array" in role("call", f"{encoding}.hello", wrong, at, status=1)
+        assert "must be a JSON array" in role("call", f"{encoding}.hello", wrong, at, status=1)
     assert role("configure", encoding, "greeting=007", at) == '{"greeting":"007"}\n'
     assert "dropped" in role("drop", encoding, at)
 

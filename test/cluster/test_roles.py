@@ -130,7 +130,7 @@ def broken(code="", **rest):
 BAD = {
     "no manifest": ({"init.lua": "return {}"}, "CONFIG", "role.yaml"),
     "no code": ({"role.yaml": "name: bad"}, "CONFIG", "init.lua"),
-    "no folder": ("/nonexistent", "CONFIG", "no folder"),
+    "no folder": ("/nonexistent", "CONFIG", "not a folder"),
     "no yaml": ({**broken(), "role.yaml": "name: [bad"}, "CONFIG", "role.yaml"),
     "a wrong name": (files("my-shop"), "CONFIG", "my-shop"),
     "an unknown option": (broken(plase="all"), "CONFIG", '"place"'),

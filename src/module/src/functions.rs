@@ -1,7 +1,8 @@
-//! The one list of functions: what users call by `picodata.<name>` from Lua and over IPROTO, and what instances ask of
-//! one another. The trampolines of the crate `doors`, the Lua table and the documentation are checked against it.
+//! The single list of endpoints: the functions that users call as `picodata.<name>` from Lua and over IPROTO, and the
+//! RPCs between instances. The trampolines in the crate `doors`, the Lua table and the documentation are checked
+//! against it.
 //!
-//! All fail with `NotReady` until the instance is a member, but for those about its start.
+//! All fail with `NotReady` until the instance is a member, except those that are needed to start it.
 
 use crate::access;
 use crate::admin;
@@ -20,7 +21,7 @@ use crate::start;
 use crate::storage;
 use crate::tasks;
 
-/// With what each asks of its caller; see `access`.
+/// Each function with its handler and the privilege check for its caller; see `access`.
 const FOR_USERS: &[(&str, Handler, Admission)] = &[
     ("picodata.start", start::functions::serve, access::admin),
     ("picodata.options", start::functions::serve_options, access::all),
@@ -140,7 +141,8 @@ const FOR_INSTANCES: &[(&str, Handler)] = &[
     (node::table_exists::DOOR, node::table_exists::serve),
 ];
 
-/// The functions that an orderly stop waits for, and that it does not refuse from its beginning as it does a client's.
+/// The functions that a graceful shutdown waits for and keeps accepting after it has begun to refuse other client
+/// calls.
 const DRAINED: &[(&str, Work)] = &[
     ("picodata.status", Work::Request),
     ("picodata.queries", Work::Request),
@@ -160,11 +162,11 @@ const DRAINED: &[(&str, Work)] = &[
     (router::tasks::DOOR, Work::Request),
 ];
 
-/// The functions for processes that can not introduce themselves as members yet. Their requests name the cluster.
+/// The RPCs for processes that cannot identify themselves as members yet. Their requests name the cluster.
 const FOR_STARTING: [&str; 4] =
     [node::identity::DISCOVER_DOOR, start::JOIN_DOOR, start::standing::DOOR, replication::history::HISTORY_DOOR];
 
-/// Registers all of them.
+/// Registers all endpoints.
 pub fn open() {
     FOR_USERS.iter().for_each(|(name, handler, admits)| door::register_for(name, *handler, Some(*admits)));
     FOR_INSTANCES.iter().for_each(|(name, handler)| door::register(name, *handler));

@@ -1,27 +1,27 @@
-//! The module: one cdylib inside Tarantool.
+//! The picodata shared library that Tarantool loads.
 //!
-//! Each folder imports only what stands below it in this list, which a test keeps so:
+//! Each folder imports only from folders below it in this list; a test enforces that:
 //!
 //! | | |
 //! |---|---|
 //! | `functions` | the functions that users and other instances call |
-//! | `start` | from options to a running member: discovery, joining (both ends), assembly |
-//! | `governor` | on the Raft leader: collects reports, plans, carries out; this instance's own report |
-//! | `mastership` | master or replica, as the catalog says, and what follows from it |
-//! | `admin` | status, settings, expel, switchover, recover, tables without SQL, the end of the process |
-//! | `tasks` | `picodata.task.*`, schedules, and what masters do with them |
+//! | `start` | from options to a running member: discovery, joining (both sides), component setup |
+//! | `governor` | on the Raft leader: collects reports, plans and runs steps; this instance's own report |
+//! | `mastership` | makes this instance a master or a replica, following the catalog |
+//! | `admin` | status, settings, expel, switchover, recover, DDL without SQL, graceful shutdown |
+//! | `tasks` | `picodata.task.*`, schedules, and their execution on masters |
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
-//! | `schema` | spaces and indexes follow the catalog; rows of global tables |
-//! | `outlook` | what is to be done about placement, on its way from the leader to operators |
-//! | `moving` | buckets that change replicaset, both ends |
-//! | `router` | from a key to the master that owns it |
+//! | `schema` | keeps spaces and indexes in line with the catalog; rows of global tables |
+//! | `placement` | passes the leader's placement plan on to operators |
+//! | `moving` | bucket moves between replicasets, sender and receiver |
+//! | `router` | routes a key to the master that owns it |
 //! | `storage` | rows in spaces of this instance |
-//! | `access` | who calls, and what they may do; who can log in |
-//! | `replication` | acknowledgements, lease, whom to follow, copies for newcomers |
+//! | `access` | callers and their privileges; logins |
+//! | `replication` | acknowledgements, the lease, upstreams, data copies for joining instances |
 //! | `node` | this instance as a member: identity, catalog, Raft, proposals, calls to other instances |
-//! | `local` | what belongs to this process: data folder, `box.cfg`, notes, memory, restart |
+//! | `local` | state of this process: data folder, `box.cfg`, notes, memory, restart |
 //! | `net`, `bridge` | connections; worker threads |
 //! | `host` | Tarantool's C API and Lua |
 //!
@@ -52,11 +52,11 @@ mod tasks;
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
-/// For this library only: Tarantool and Lua keep theirs.
+/// Applies to this library only: Tarantool and Lua keep their own allocators.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What `require('picodata.core')` runs: prepares Tarantool's API and returns the table of Lua functions.
+/// The entry point of `require('picodata.core')`: prepares Tarantool's API and returns the table of Lua functions.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -95,8 +95,8 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
     }
 }
 
-/// Called by Tarantool when it begins to shut down: running work ends, other instances take over what this one leads,
-/// and worker threads leave Tarantool alone from then on. Yields.
+/// Called by Tarantool when it begins to shut down: drains running work, hands leadership over to other instances, and
+/// disconnects the worker threads from Tarantool. Yields.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.

@@ -1,5 +1,5 @@
-//! This instance's part in its replicaset follows the catalog: writable as its master, read-only otherwise; and what is
-//! served follows both.
+//! Applies the catalog's choice of master to this instance: makes it writable as the master of its replicaset and
+//! read-only otherwise, then updates the schema, the logins and the router to match.
 
 use crate::access::logins;
 use crate::host::{failpoint, fiber, space};
@@ -13,10 +13,10 @@ use catalog::State;
 use model::Result;
 use std::sync::Arc;
 
-/// How soon what failed is tried again.
+/// The pause before a failed attempt is retried.
 const RETRY_S: f64 = 0.1;
 
-/// Starts the fiber that does what takes time.
+/// Starts the fiber that runs the steps that may yield.
 pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_mastership", move || {
         while !fiber::is_cancelled() {
@@ -31,7 +31,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed: takes over at once what takes no time.
+/// Handles a catalog change: runs the non-yielding steps now and wakes the fiber for the rest.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
     end_if_expelled(node, state);
     node.forget_senders(state);
@@ -41,22 +41,22 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
     node.mastership.wake();
 }
 
-/// An instance that was expelled has nothing left to do: its process ends as if it had been asked to.
+/// Shuts the process down gracefully if this instance was expelled.
 fn end_if_expelled(node: &Node, state: &State) {
     let is_expelled = |instance: &catalog::Instance| instance.state == catalog::InstanceState::Expelled;
-    // While it starts, `start` refuses with the reason.
+    // During startup, `start` fails with the reason instead.
     let is_started = node.facts.incarnation.get() > 0;
     if is_started && state.topology.instances.get(&node.me.name).is_some_and(is_expelled) {
-        log::error!("instance {} was expelled from the cluster; its process ends", node.me.name);
-        // SAFETY: sends this process the signal by which Tarantool shuts down in good order.
+        log::error!("instance {} was expelled from the cluster; shutting down", node.me.name);
+        // SAFETY: sends this process the signal on which Tarantool shuts down gracefully.
         unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };
     }
 }
 
-/// Takes writes as the master of a term, beginning with a row of its own.
+/// Becomes writable as the master of `term` and writes the term's first row.
 ///
-/// What the term began with may not be on all members in sync yet. Reads wait until they have all that this instance
-/// has written; with that row they have everything before it too.
+/// Rows from before the term may not have reached all in-sync members yet. Reads wait until those members have all that
+/// this instance has written, and a member that has the first row also has everything before it.
 fn lead(node: &Node, term: u64) -> Result<()> {
     history::lead(node, term)?;
     // Reads that begin before the row is in the log wait for this commit first.
@@ -71,14 +71,14 @@ fn lead(node: &Node, term: u64) -> Result<()> {
 
 /// Makes Tarantool writable or read-only as the catalog says.
 fn follow(node: &'static Node) -> Result<()> {
-    // Before the cluster has counted this incarnation, what the catalog on disk says may be long past.
+    // Until the cluster has registered this incarnation, the catalog on disk may be far out of date.
     if node.facts.incarnation.get() == 0 {
         return Ok(());
     }
     let state = node.state();
     let record = state.topology.instances.get(&node.me.name);
     let replicaset = record.and_then(|record| state.topology.replicasets.get(&record.replicaset));
-    // The first member of a replicaset makes its data before there is a master.
+    // The first member of a replicaset bootstraps its storage before there is a master.
     let Some(replicaset) = replicaset.filter(|r| r.master.is_some() || !r.in_sync.is_empty()) else { return Ok(()) };
     let (is_master, term) = (replicaset.master.as_ref() == Some(&node.me.name), replicaset.master_term);
     if is_master == space::is_read_only() {
@@ -92,8 +92,8 @@ fn follow(node: &'static Node) -> Result<()> {
         node.facts.changed.notify_all();
         node.storage_changed.notify_all();
     }
-    // A new master, of a new replicaset too, may lack what was made while it was not the one to make it.
-    // The tables that are in place are served even if another one fails; the caller tries that again.
+    // A new master, even of a new replicaset, may lack spaces that were created while it was not the master. Tables
+    // that are ready are served even if another one fails; the caller retries that one.
     let followed = reconciler::follow(node);
     logins::on_change();
     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;

@@ -1,4 +1,4 @@
-//! The statements of users whom `ALTER USER ... SET audit` names, as lines of the audit.
+//! Writes the statements of audited users (`ALTER USER ... SET audit`) to the audit file.
 
 use crate::host::{audit, door, session};
 use catalog::State;
@@ -9,18 +9,18 @@ use sql::front::{TextLimits, secrets};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// How much of a name a line has: no object has a longer one.
+/// Names are truncated to this length in the audit; no object has a longer one.
 const NAME_BYTES_MAX: usize = 1_024;
-/// Longer statements are not searched for words, and count as reading and writing.
+/// Longer statements are not searched for keywords, and count as both reading and writing.
 const SEARCHED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
     static AUDITED: RefCell<HashMap<RoleId, Audited>> = RefCell::default();
-    /// The version of users and rights that it is of.
+    /// The access version that `AUDITED` was built from.
     static VERSION: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The catalog changed. Calls are looked at only while somebody is audited here.
+/// Updates the set of audited users after a catalog change. Calls are observed only while that set is not empty.
 pub fn on_change(state: &State) {
     if VERSION.replace(state.access.version) == state.access.version {
         return;
@@ -41,7 +41,7 @@ fn observe(function: &'static str, args: &[u8]) {
     let first = text_at(args, 0);
     let (is_read, (key, name)) = match function.strip_prefix("picodata.") {
         Some("sql") => {
-            // A longer text is refused.
+            // A longer statement is rejected anyway.
             let text = prefix(first, TextLimits::default().bytes_max);
             if audited.reads && audited.writes || is_audited(reads(text)) {
                 let statement = audit::Statement { text: text.to_owned(), shown: secrets::shown };
@@ -49,12 +49,12 @@ fn observe(function: &'static str, args: &[u8]) {
             }
             return;
         }
-        // These return the row.
+        // These write and also return the row.
         Some("crud.update" | "crud.delete") => (None, ("table", first)),
         Some("crud.get" | "crud.select" | "crud.count" | "crud.min" | "crud.max" | "crud.len") => {
             (Some(true), ("table", first))
         }
-        // A table, a key and a mode stand before it.
+        // The function name follows a table, a key and a mode.
         Some("call") => (None, ("called", text_at(args, 3))),
         Some("role.call") => (None, ("called", first)),
         Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task"))),
@@ -64,7 +64,7 @@ fn observe(function: &'static str, args: &[u8]) {
             (Some(matches!(name, "task.get" | "task.wait")), ("id", first.get(..32).unwrap_or_default()))
         }
         Some(name) if name.starts_with("crud.") && name != "crud.cut_rows" => (Some(false), ("table", first)),
-        // What changes the cluster is in the audit as a change.
+        // Cluster changes are audited separately, as `change` events.
         _ => return,
     };
     if is_audited(is_read) {
@@ -78,22 +78,22 @@ fn prefix(text: &str, bytes_max: usize) -> &str {
     &text[..end.unwrap_or(0)]
 }
 
-/// An argument, if it is a text.
+/// Returns the argument at this position if it is a string, and "" otherwise.
 fn text_at(args: &[u8], at: usize) -> &str {
     let mut reader = Reader::new(args);
     let is_there = reader.array_len().is_ok_and(|count| count > at) && (0..at).all(|_| reader.skip().is_ok());
     if is_there { reader.str().unwrap_or_default() } else { "" }
 }
 
-/// An option in the first argument, if it is a text.
+/// Returns an option of the first argument if it is a string, and "" otherwise.
 fn option_at<'a>(args: &'a [u8], name: &str) -> &'a str {
     let options = items(args).ok().and_then(|args| entries(args.first()?).ok()).unwrap_or_default();
     let value = options.into_iter().find(|(given, _)| *given == name);
     value.and_then(|(_, value)| Reader::new(value).str().ok()).unwrap_or_default()
 }
 
-/// Whether a statement only reads (true) or only writes (false); None when it may do both. Words in comments and
-/// literals count too: they can bring a statement into the audit, but never keep one out.
+/// Whether a statement only reads (true) or only writes (false); None when it may do both. Keywords in comments and
+/// literals count too: they can add a statement to the audit, but never hide one.
 fn reads(text: &str) -> Option<bool> {
     let text = text.trim_start_matches([' ', '\n', '\t', '\r', '(']);
     let mut words = text.split(|c: char| !c.is_ascii_alphabetic());

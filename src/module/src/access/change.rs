@@ -1,5 +1,5 @@
-//! A change of users, roles or rights from the asking to the answer: in the log, applied by every instance that may judge
-//! by it, and known to Tarantool where it is about logging in.
+//! Runs a change of users, roles or privileges. It returns only after the change is committed, applied by every
+//! instance that may still authorize requests and, if it affects logins, written to Tarantool's users.
 
 use crate::access::{latest, logins};
 use crate::host::{Call, Deadline, failpoint};
@@ -11,10 +11,10 @@ use model::{AccessChange, Result, RoleId};
 
 pub const DOOR: &str = "picodata.peer.access_applied";
 
-/// Makes a change as a role asks for it. Returns when every instance goes by it that could still judge.
+/// Runs a change on behalf of the role `by`. Returns when every instance that may authorize requests has applied it.
 ///
-/// Errors: what the catalog refuses; `NotReady` while an instance runs a build that can not make it; `Unknown` when the change is
-/// in the log and the deadline passed before all had it.
+/// Errors: the catalog's rejections; `NotReady` while an instance runs a build that does not support the change;
+/// `Unknown` when the change is committed but the deadline passed before all instances had it.
 pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
     node::names::check_access_change(&change)?;
@@ -29,14 +29,14 @@ pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()
     failpoint::reach("access.proposed");
     let everywhere = Everywhere {
         door: if is_about_logins { DOOR } else { schema_change::CATCH_UP_DOOR },
-        what: "the change of rights",
+        what: "the change of privileges",
         includes: latest::may_judge,
         here: if is_about_logins { applied_with_logins } else { applied },
     };
     schema_change::wait_everywhere(node, &everywhere, answer.index, deadline)
 }
 
-/// Waits until this instance has applied an entry of the log, and Tarantool lets in whom the catalog does.
+/// Waits until this instance has applied a log entry, and Tarantool's users match the catalog.
 fn applied_with_logins(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     applied(node, index, deadline)?;
     logins::await_in_place(node, deadline)

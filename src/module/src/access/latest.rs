@@ -1,8 +1,9 @@
-//! The rights that count at this moment.
+//! Finds the up-to-date privileges against which a call is authorized.
 //!
-//! The catalog here counts while this instance is online in it and holds a lease of the Raft leader, and has caught up
-//! with the log since that lease began: whoever changes rights gets no answer before all such instances have the
-//! change, or their leases are over. Otherwise the leader is asked, and if that can not be reached, the masters.
+//! The local catalog can be trusted while this instance is online in it, holds a lease from the Raft leader, and has
+//! caught up with the log since that lease began. That is safe because a change of privileges does not return until all
+//! such instances have applied it or their leases have expired. Otherwise the instance catches up through the leader
+//! or, if that is unreachable, fetches the privileges from the masters.
 
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, clock};
@@ -19,48 +20,48 @@ use wire::message::{decode, encode};
 
 pub const DOOR: &str = "picodata.peer.access";
 
-/// How long this instance may take to catch up with the cluster, or a master to say what counts.
+/// The timeout for catching up with the cluster, or for fetching the privileges from a master.
 const WAIT_MS: u64 = 1_000;
-/// Masters that are asked at the same time.
+/// The most masters that are queried concurrently.
 const FIBERS_MAX: usize = 16;
-/// By how much longer than a lease lasts an instance that went offline is waited for: a twentieth for clocks of other
-/// speeds, and the time in which the leader and this instance hear of it.
+/// The margins added to the lease of an instance that went offline: a twentieth for clock drift, and the time for the
+/// news to reach the leader and this instance.
 const DRIFT: u64 = 20;
 const NEWS_MS: u64 = 200;
 
 thread_local! {
-    /// The version of the rights in the catalog here, and whether this instance is online in it.
+    /// The access version of the local catalog, and whether this instance is online in it.
     static HERE: Cell<(u64, bool)> = const { Cell::new((0, false)) };
-    /// The lease in which this instance has caught up with the log.
+    /// The number of the lease during which this instance last caught up with the log.
     static CAUGHT_UP_IN: Cell<u64> = const { Cell::new(0) };
-    /// What a master said last.
+    /// The privileges last fetched from a master.
     static BORROWED: RefCell<Option<Shared<Access>>> = const { RefCell::new(None) };
-    /// When the leases of instances are over that are offline, in nanoseconds since this machine started.
+    /// The time at which each offline instance's lease expires, in nanoseconds since boot.
     static OFFLINE: RefCell<HashMap<InstanceName, u64>> = RefCell::default();
 }
 
-/// What a call is judged by.
+/// The catalog state against which a call is authorized.
 #[derive(Clone, Debug)]
 pub struct Basis {
     pub state: Arc<State>,
-    /// Whether nothing newer has been answered anywhere.
+    /// Whether it is known to include every change of privileges that has been acknowledged.
     pub is_certain: bool,
 }
 
 impl Basis {
-    /// Errors: `Unreachable` for rows that are shared with instances that may know of other rights.
+    /// Errors: `Unreachable` for a sharded table while the privileges may be stale.
     pub fn check(&self, table: TableId) -> Result<()> {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
         if self.is_certain || is_global() {
             return Ok(());
         }
         let message =
-            "this instance reaches neither the Raft leader nor a master, so it can not know the user's rights";
+            "this instance can reach neither the Raft leader nor a master, so it cannot check the user's privileges";
         Err(Error::new(Code::Unreachable, message))
     }
 }
 
-/// The catalog changed.
+/// Updates the cached access version and the lease expiry of offline instances after a catalog change.
 pub fn on_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
     let is_online = instances.get(&node.me.name).is_some_and(Instance::is_online);
@@ -75,7 +76,7 @@ pub fn on_change(node: &Node, state: &State) {
     });
 }
 
-/// Whether an instance may judge by the catalog that it has.
+/// Whether an instance may still be authorizing requests against its own catalog.
 pub fn may_judge(instance: &Instance) -> bool {
     let over = || OFFLINE.with_borrow(|offline| offline.get(&instance.name).copied());
     match instance.state {
@@ -84,14 +85,14 @@ pub fn may_judge(instance: &Instance) -> bool {
     }
 }
 
-/// The version of the rights here; None while they may be old.
+/// Returns the local access version; None while the local privileges may be stale.
 #[inline]
 pub fn version() -> Option<u64> {
     let (version, is_online) = HERE.get();
     (is_online && lease::holds() && CAUGHT_UP_IN.get() == lease::number()).then_some(version)
 }
 
-/// The catalog with the rights that count.
+/// Returns the catalog with up-to-date privileges, catching up only if the local ones may be stale.
 ///
 /// Errors: `NotReady` before this instance is a member.
 pub fn basis() -> Result<Basis> {
@@ -99,7 +100,7 @@ pub fn basis() -> Result<Basis> {
     if version().is_some() { Ok(Basis { state: node.state(), is_certain: true }) } else { caught_up() }
 }
 
-/// The same, with all that was changed before the call.
+/// Like `access_view`, but always catches up, so that it includes all changes made before the call.
 ///
 /// Errors: `NotReady` before this instance is a member.
 pub fn caught_up() -> Result<Basis> {
@@ -114,7 +115,7 @@ pub fn caught_up() -> Result<Basis> {
     })
 }
 
-/// Whether this instance has all that the cluster had when it was asked to.
+/// Catches up with the Raft log. Returns whether that succeeded in time.
 fn catch_up(node: &Node) -> bool {
     let lease = lease::number();
     let is_done = node.catch_up(Deadline::after_ms(WAIT_MS)).is_ok();
@@ -124,7 +125,7 @@ fn catch_up(node: &Node) -> bool {
     is_done
 }
 
-/// What the newest of the masters that hold leases says; None when none answers.
+/// Returns the newest privileges among the masters that hold leases; None when none responds.
 fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<Access>>> {
     let borrowed = || BORROWED.with_borrow(Clone::clone).filter(|borrowed| borrowed.version > state.access.version);
     let known = borrowed().map_or(state.access.version, |access| access.version);
@@ -154,9 +155,9 @@ fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<
     Ok(Some(borrowed().unwrap_or_else(|| state.access.clone())))
 }
 
-/// `picodata.peer.access(version)`: the rights that count, or nil when they are of this version.
+/// `picodata.peer.access(version)`: returns the up-to-date privileges, or nil when the caller already has that version.
 ///
-/// Errors: `NotReady` when this instance does not know either.
+/// Errors: `NotReady` when this instance's privileges may be stale too.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
@@ -164,7 +165,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     if lease::holds() && version().is_none() {
         catch_up(node::get()?);
     }
-    let version = version().ok_or_else(|| Error::new(Code::NotReady, "this instance does not hear from the leader"))?;
+    let version =
+        version().ok_or_else(|| Error::new(Code::NotReady, "this instance has no contact with the Raft leader"))?;
     let mut reply = Vec::new();
     match version <= known {
         true => write_nil(&mut reply),

@@ -1,12 +1,12 @@
--- Tarantool's users and their grants, as the catalog wants them. The functions here take the same arguments:
+-- Keeps Tarantool's users and their grants in line with the catalog. The functions here take the same arguments:
 --
--- users       {{id, name, hash}, ...}. A user with an empty hash can not log in, and stays while there is room for it.
+-- users       {{id, name, hash}, ...}. A user with an empty hash cannot log in, and is kept while there is a free slot.
 -- functions   the names of the functions that each user is granted.
--- of_roles    the names of the functions of roles.
--- natives     the functions in C that tasks use.
+-- of_roles    the names of the functions that application roles export.
+-- natives     the C functions that tasks use.
 -- is_shared   whether `of_roles` are granted once, to the role `public`. Otherwise they are among `functions`.
 --
--- Tarantool reloads all grants of a user at each change of one, so grants by user and function take quadratic time.
+-- Tarantool reloads all of a user's grants whenever one changes, so granting each function to each user is quadratic.
 
 local grants = require('picodata.grants')
 
@@ -15,9 +15,9 @@ local logins = {}
 local SERVICE_USER, REPLICATION_USER = 'pico_service', 'pico_replication'
 local ADMIN_ID, PUBLIC_ROLE_ID = 1, 2
 local EXECUTE_RIGHT, SESSION_AND_USAGE_RIGHTS = 4, 24
---- How many users and roles Tarantool has room for.
+--- The most users and roles that Tarantool supports.
 local USERS_MAX = 32
---- Grants that one transaction changes. Other fibers run between two of them.
+--- The number of grants changed in one transaction. Other fibers run between transactions.
 local SLICE_GRANTS = 100
 
 local function in_slices(items, change)
@@ -34,8 +34,8 @@ local function delete_grant(key)
     box.space._priv:delete(key)
 end
 
---- The grants that a user needs in Tarantool: our functions, to connect, and the role `public`. That comes last,
---- since each later grant would reload those of the role.
+--- Returns the grants that a user needs in Tarantool: our functions, the privilege to connect, and the role `public`.
+--- The role comes last, because each later grant would reload the role's grants.
 local function rights_of(user_id, functions)
     local rights = {}
     for _, name in ipairs(functions) do
@@ -49,7 +49,7 @@ local function rights_of(user_id, functions)
     return rights
 end
 
---- The rights that a user of the cluster lacks in Tarantool, and the keys of those that it should not have.
+--- Returns the grants that a cluster user lacks in Tarantool, and the keys of those that it should not have.
 local function compare_rights(user_id, functions)
     local lacking, surplus, wanted = {}, {}, {}
     if user_id == ADMIN_ID then
@@ -79,7 +79,7 @@ local function delete_user(user_id)
     box.space._user:delete(user_id)
 end
 
---- A user that somebody made by hand gives its name to one of the cluster. What it owned and granted is `admin`'s.
+--- Removes a manually created user whose name a cluster user needs. Its objects and grants pass to `admin`.
 local function adopt(user)
     local users = box.space._user
     for _, name in ipairs({'_space', '_sequence'}) do
@@ -94,7 +94,7 @@ local function adopt(user)
         box.space._priv:delete({user.id, right.object_type, right.object_id})
     end
     if not pcall(users.delete, users, user.id) then
-        -- It owns functions, which Tarantool gives to nobody else.
+        -- It owns functions, whose owner cannot be changed, so rename and lock it instead.
         local nothing = setmetatable({}, {__serialize = 'map'})
         users:update(user.id, {{'=', 'name', user.name .. ' ' .. user.id}, {'=', 'auth', nothing}})
     end
@@ -114,7 +114,7 @@ local function write_login(id, name, hash)
     local other = space.index.name:get(name)
     if other ~= nil and other.id ~= id then
         if is_ours(other) then
-            -- Renamed, and written in its turn.
+            -- That user was renamed, and gets its new name when its turn comes.
             space:update(other.id, {{'=', 'name', name .. ' ' .. other.id}})
         else
             adopt(other)
@@ -122,7 +122,7 @@ local function write_login(id, name, hash)
     end
     local known = space:get(id)
     if known == nil then
-        -- Tarantool 3 keeps more about each user.
+        -- Tarantool 3 has more fields for each user.
         local is_longer = #space:format() > 5
         space:insert(is_longer and {id, ADMIN_ID, name, 'user', auth, {}, 0} or {id, ADMIN_ID, name, 'user', auth})
     elseif not is_same(known, name, hash) then
@@ -137,13 +137,13 @@ local function write_user(id, name, hash, functions)
     in_slices(lacking, function(right) box.space._priv:replace({ADMIN_ID, unpack(right)}) end)
 end
 
---- The body of a function that lets clients call one of a role by its name.
+--- Returns the body of a stub: a stored function through which clients call a role's function by its name.
 local function stub_of(name, is_shared)
     local check = is_shared and ("require('picodata.grants').check_caller(%q) "):format(name) or ''
     return ("function(...) %sreturn require('picodata.facade').role.call(%q, {...}) end"):format(check, name)
 end
 
---- Returns the grants that the function had.
+--- Drops a function and returns the grants that it had.
 local function drop_function(func)
     local rights = box.space._priv.index.object:select({'function', func.id})
     for _, right in ipairs(rights) do
@@ -153,7 +153,7 @@ local function drop_function(func)
     return rights
 end
 
---- Makes a stub, in place of `old` if that is given. Users that were made by hand keep their grants on an old one.
+--- Creates a stub, replacing `old` if given. Manually created users keep their grants on the old stub.
 local function write_stub(name, is_shared, old)
     local rights = old and drop_function(old) or {}
     box.schema.func.create(name, {body = stub_of(name, is_shared), setuid = true})
@@ -172,7 +172,7 @@ local function is_public(func)
     return box.space._priv:get({PUBLIC_ROLE_ID, 'function', func.id}) ~= nil
 end
 
---- Makes the functions of roles known to Tarantool, and forgets those that are gone. One transaction for each.
+--- Creates the stubs of roles' functions and drops obsolete ones, in one transaction each.
 local function set_functions(of_roles, natives, is_shared)
     local lacking = {}
     for _, name in ipairs(of_roles) do
@@ -187,7 +187,7 @@ local function set_functions(of_roles, natives, is_shared)
                 box.atomic(write_stub, name, is_shared, func)
             end
         elseif is_stub or lacking[name] then
-            -- One that was made by hand must not stay: all users are about to be let in.
+            -- A manually created function of this name must go too: all users are about to be granted access to it.
             box.atomic(drop_function, func)
         end
     end
@@ -202,28 +202,28 @@ local function set_functions(of_roles, natives, is_shared)
     end
 end
 
---- The numbers of the users that Tarantool keeps: those without a password give way when there is no room for others.
+--- Returns the ids of the users to keep. Users without a password are dropped first when Tarantool runs out of slots.
 local function kept_of(users)
-    -- Admin has its place, whether or not it is among the users.
-    local kept, room = {}, USERS_MAX - 1
+    -- Admin always takes a slot, whether or not it is among the users.
+    local kept, free_slots = {}, USERS_MAX - 1
     for _, user in box.space._user:pairs() do
-        room = room - ((is_ours(user) or user.id == ADMIN_ID) and 0 or 1)
+        free_slots = free_slots - ((is_ours(user) or user.id == ADMIN_ID) and 0 or 1)
     end
     for _, user in ipairs(users) do
         if user[3] ~= '' then
-            kept[user[1]], room = true, room - (user[1] == ADMIN_ID and 0 or 1)
+            kept[user[1]], free_slots = true, free_slots - (user[1] == ADMIN_ID and 0 or 1)
         end
     end
     for _, user in ipairs(users) do
-        if user[3] == '' and room > 0 then
-            kept[user[1]], room = true, room - 1
+        if user[3] == '' and free_slots > 0 then
+            kept[user[1]], free_slots = true, free_slots - 1
         end
     end
     return kept
 end
 
---- Makes Tarantool's users those of the catalog. Those that were made by hand stay. One that Tarantool refuses keeps
---- none of the others back.
+--- Makes Tarantool's users match the catalog. Manually created users are kept. A failure for one user does not stop the
+--- others.
 function logins.set_users(users, functions, of_roles, natives, is_shared)
     local failure = select(2, pcall(set_functions, of_roles, natives, is_shared))
     local function try(user, change, ...)
@@ -248,7 +248,7 @@ function logins.set_users(users, functions, of_roles, natives, is_shared)
     end
 end
 
---- The users that somebody made by hand.
+--- Returns the names of manually created users.
 function logins.made_by_hand()
     local names = {}
     for _, user in box.space._user:pairs() do
@@ -269,7 +269,7 @@ local function has_functions(names)
     return true
 end
 
---- Whether these users are here as they should be, and no others of the cluster. Without room some can not be.
+--- Whether exactly these cluster users exist and match the catalog. Users may be missing if Tarantool has no free slot.
 function logins.has_users(users, _, of_roles, natives, is_shared)
     if not has_functions(of_roles) or not has_functions(natives) then
         return false
@@ -291,7 +291,7 @@ function logins.has_users(users, _, of_roles, natives, is_shared)
     return true
 end
 
---- Returns {what is here as one text, {what differs from the catalog, ...}}. Nothing of a hash is in either.
+--- Returns {a description of the current state, {a difference from the catalog, ...}}. Neither includes any hash.
 function logins.inspect(users, functions, of_roles, _, is_shared)
     local present, differs, wanted = {}, {}, {}
     local function note(is_right, text, ...)
@@ -314,7 +314,7 @@ function logins.inspect(users, functions, of_roles, _, is_shared)
             note(false, 'user %s is missing', name)
         elseif not is_same(known, name, hash) then
             note(false, 'user %s has another name or password', name)
-        -- A user without a password is not on the replicasets that were founded since.
+        -- A user without a password does not exist on replicasets that were created after it lost the password.
         elseif hash ~= '' then
             local lacking, surplus = compare_rights(id, functions)
             local is_right = #lacking + #surplus == 0

@@ -1,7 +1,7 @@
-//! Who can log in: Tarantool's users follow the catalog.
+//! Logins: keeps Tarantool's users in line with the catalog.
 //!
-//! A master writes them, and its replicas receive them. Until they have, the catalog refuses by itself whom Tarantool
-//! would still let in: an old password ends everywhere at once.
+//! A master writes the users, and its replicas receive them by replication. Meanwhile every login is also checked
+//! against the catalog, so an old password stops working everywhere at once.
 
 use crate::access::latest;
 use crate::host::lua::bytes_arg;
@@ -20,23 +20,23 @@ use wire::message::decode;
 
 const LUA: setup::Part = setup::Part { name: "picodata.logins", source: include_str!("logins.lua") };
 
-/// How soon what failed is tried again.
+/// The pause before a failed attempt is retried.
 const RETRY_MS: u64 = 200;
 /// The pools of connectors call it to find the instances that are running.
 const BOX_INFO: &str = "box.info";
 
 thread_local! {
     static DUE: OnceCell<&'static Due> = const { OnceCell::new() };
-    /// The term as a master, the version of the users in the catalog, and the format, that Tarantool's are known to be of.
+    /// The master term, the logins version and the format for which Tarantool's users were last written.
     static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };
-    /// The version of the users that this instance was last seen to have.
+    /// The logins version that Tarantool's users were last seen to match.
     static SEEN: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Starts the fiber that writes Tarantool's users on a master.
 pub fn start(node: &'static Node) -> Result<()> {
     let due: &'static Due = Box::leak(Box::new(Due::new()?));
-    DUE.with(|cell| cell.set(due)).map_err(|_| Error::internal("users are followed twice"))?;
+    DUE.with(|cell| cell.set(due)).map_err(|_| Error::internal("the logins fiber is started twice"))?;
     fiber::spawn("pico_logins", move || {
         let mut last = None;
         while !fiber::is_cancelled() {
@@ -44,7 +44,7 @@ pub fn start(node: &'static Node) -> Result<()> {
             let failure = follow(node).err();
             if let Some(error) = &failure {
                 if last != failure {
-                    log::error!("users: Tarantool's are not yet those of the catalog: {error}");
+                    log::error!("users: Tarantool's users do not match the catalog yet: {error}");
                 }
                 due.retry_after_ms(RETRY_MS);
             }
@@ -54,14 +54,14 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed, or this instance became writable.
+/// Wakes the fiber after a catalog change, or when this instance becomes writable.
 pub fn on_change() {
     if let Some(due) = DUE.with(|cell| cell.get().copied()) {
         due.wake();
     }
 }
 
-/// As the master, makes Tarantool's users those of the catalog, if they are not known to be.
+/// On a master, makes Tarantool's users match the catalog, unless they are known to already.
 ///
 /// Errors: Tarantool's.
 fn follow(node: &Node) -> Result<()> {
@@ -83,7 +83,7 @@ fn follow(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The same after somebody has changed them by hand.
+/// Like `sync_users`, but unconditionally: the users were changed manually.
 ///
 /// Errors: Tarantool's.
 pub fn mend(node: &Node) -> Result<()> {
@@ -91,14 +91,14 @@ pub fn mend(node: &Node) -> Result<()> {
     follow(node)
 }
 
-/// Tarantool's users, their grants and our functions as one text, and how they differ from the catalog.
+/// Returns a description of Tarantool's users, their grants and our functions, and their differences from the catalog.
 ///
 /// Errors: Tarantool's.
 pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
     decode(&setup::call_in(&LUA, "inspect", &users_and_functions(state))?)
 }
 
-/// The names of the users that somebody made by hand on this replicaset.
+/// Returns the names of the users that were created manually on this replicaset.
 ///
 /// Errors: Tarantool's.
 pub fn made_by_hand() -> Result<Vec<String>> {
@@ -123,8 +123,9 @@ fn users_and_functions(state: &State) -> Vec<u8> {
     args
 }
 
-/// Appends `[[id, name, hash], ...]` of those who log in to Tarantool; `admin` once its password is the catalog's. A user
-/// who has lost its password has an empty hash while Tarantool still knows it, so that its open connections go on.
+/// Appends `[[id, name, hash], ...]` for the users that log in to Tarantool, including `admin` once the catalog has its
+/// password. A user whose password was removed gets an empty hash while it exists in Tarantool, so that its open
+/// connections keep working.
 fn write_users(state: &State, out: &mut Vec<u8>) {
     let is_kept = |id| state.format >= FORMAT_7 && id != ADMIN && session::is_there(id).unwrap_or(false);
     let roles = state.access.roles.values().filter(|role| role.can_log_in);
@@ -138,8 +139,8 @@ fn write_users(state: &State, out: &mut Vec<u8>) {
     }
 }
 
-/// Checks that Tarantool has room for one more user, where a change may bring one: those that were made by hand take
-/// room that the catalog does not know of.
+/// Checks that Tarantool can hold one more user, if the change may add one. Manually created users take slots that the
+/// catalog does not know about.
 ///
 /// Errors: `LimitExceeded` with their names.
 pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
@@ -163,18 +164,18 @@ pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
         return Ok(());
     }
     let message = format!(
-        "Tarantool has room for {LOGINS_MAX} users that log in, and some were made by hand there: {}",
+        "Tarantool supports at most {LOGINS_MAX} users that log in, including these that were created manually: {}",
         names.join(", ")
     );
     Err(Error::new(Code::LimitExceeded, message)
-        .with_hint("drop those with box.schema.user.drop, or take LOGIN from others"))
+        .with_hint("drop them with box.schema.user.drop, or remove LOGIN from other users"))
 }
 
 fn hash_of(role: &catalog::access::Role) -> Option<&String> {
     role.verifier.as_ref().and_then(|verifier| verifier.chap_sha1.as_ref())
 }
 
-/// Waits until Tarantool has the users of the catalog, where there is a master that can write them.
+/// Waits until Tarantool's users match the catalog, provided that there is a master to write them.
 ///
 /// Errors: `Timeout`; Tarantool's.
 pub fn await_in_place(node: &Node, deadline: Deadline) -> Result<()> {
@@ -197,8 +198,8 @@ fn has_master(node: &Node, state: &State) -> bool {
     master.and_then(|master| state.topology.instances.get(master)).is_some_and(|master| master.is_online())
 }
 
-/// `core.check_login(name, hash)`, for `setup.lua`: whether the catalog lets in whom Tarantool has just let in by this
-/// hash. Raises otherwise.
+/// `core.check_login(name, hash)`, for `setup.lua`: raises unless the catalog also accepts the user whom Tarantool has
+/// just authenticated with this hash.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -209,13 +210,13 @@ pub unsafe extern "C-unwind" fn check_login(l: *mut lua_State) -> c_int {
             let text = |index| bytes_arg(l, index).and_then(|bytes| std::str::from_utf8(bytes).ok());
             match (text(1), text(2)) {
                 (Some(name), Some(hash)) => check(name, hash).map(|()| Vec::new()),
-                _ => Err(Error::internal("a log-in without a name")),
+                _ => Err(Error::internal("a login has no user name")),
             }
         })
     }
 }
 
-/// `core.note_login(name, address, is_let_in)`, for `setup.lua`: tells the audit.
+/// `core.note_login(name, address, is_accepted)`, for `setup.lua`: records a login in the audit.
 ///
 /// # Safety
 /// As `check_login`.
@@ -245,7 +246,7 @@ fn check(name: &str, hash: &str) -> Result<()> {
             let known = role.verifier.as_ref().and_then(|verifier| verifier.chap_sha1.as_deref());
             let refusal = match role.can_log_in && known == Some(hash) {
                 true if state.access.may_connect(role.id) => return Ok(()),
-                true => format!("user \"{name}\" has no right to CONNECT on the database"),
+                true => format!("user \"{name}\" has no CONNECT privilege on the database"),
                 false => "the password was changed, or the user may not log in any more".into(),
             };
             Err(Error::new(Code::AccessDenied, refusal))

@@ -1,14 +1,14 @@
-//! Who calls, and what they may do.
+//! Identifies callers and checks their privileges.
 //!
-//! A call is judged once, by this instance, when it begins. Users are told apart by their numbers in Tarantool:
+//! A call is authorized once, by this instance, when it begins. Users are distinguished by their Tarantool ids:
 //!
 //! - `admin` and this instance's own fibers may do everything.
 //! - A user of the cluster may do what the catalog says ([`catalog::access`]).
-//! - A user that somebody made by hand in Tarantool may call what it was granted there, with the rights of `admin`.
+//! - A user that was created manually in Tarantool may call what it was granted there, with the privileges of `admin`.
 //!
-//! The catalog here counts while this instance holds a lease of the Raft leader: whoever changes rights gets no answer
-//! before all instances that may hold one have applied the change. Without a lease the catalog is first brought up to
-//! date, or a master is asked that holds one ([`latest`]).
+//! The local catalog is trusted while this instance holds a lease from the Raft leader, because a change of privileges
+//! does not return until all instances that may hold a lease have applied it. Without a lease, the instance first
+//! catches up, or queries a master that holds one ([`latest`]).
 
 pub mod audited;
 pub mod change;
@@ -27,7 +27,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// What is known of a user's rights on tables, as of a version of the catalog's part about them.
+/// A user's cached privileges on tables, as of an access version of the catalog.
 #[derive(Default)]
 struct Known {
     version: u64,
@@ -38,16 +38,16 @@ thread_local! {
     static KNOWN: RefCell<HashMap<RoleId, Known>> = RefCell::default();
 }
 
-/// A user of the cluster who calls.
+/// The cluster user who makes a call.
 #[derive(Clone, Debug)]
 pub struct Asker {
     pub identity: Identity,
     pub name: String,
-    /// What the call is judged by.
+    /// The privileges as of the start of the call.
     basis: Basis,
 }
 
-/// The user of the cluster who calls; None for `admin` and those that were made by hand, who may do everything.
+/// Returns the calling cluster user; None for `admin` and manually created users, who may do everything.
 ///
 /// Errors: `AccessDenied` when the user was dropped or may not log in any more.
 pub fn asker() -> Result<Option<Asker>> {
@@ -75,16 +75,17 @@ fn asker_of(user: RoleId, basis: Basis) -> Result<Asker> {
 }
 
 impl Asker {
-    /// Whether the user may do what a statement needs, by the schema in `state`, and by the newer of the rights there
-    /// and those of the moment when the call began.
+    /// Checks that the user has the privileges that a statement needs. Uses the schema in `state`, and the newer of its
+    /// privileges and those from the start of the call.
     ///
-    /// Errors: `AccessDenied`; `NoSuchTable` and the like for what is not there; `Unreachable` when the rights can not
-    /// be known.
+    /// Errors: `AccessDenied`; `NoSuchTable` and the like for missing objects; `Unreachable` when the privileges may be
+    /// stale.
     pub fn judge(&self, state: &State, needs: &[Need]) -> Result<()> {
         self.authorize(state, needs).map(drop)
     }
 
-    /// The same, with the tables that the needs resolve to: none for members of `admin`, who need no permits.
+    /// Like `check_privileges`, and returns the tables that the needs resolve to: none for members of `admin`, who need
+    /// no permits.
     pub fn authorize(&self, state: &State, needs: &[Need]) -> Result<Permits> {
         let authorize = |state: &State, by: &Identity| match by.is_admin() && self.identity.is_admin() {
             true => Ok(Permits::default()),
@@ -104,7 +105,7 @@ impl Asker {
         authorize(&State { access, ..State::clone(state) }, &self.identity)
     }
 
-    /// A role whose rights count in place of the caller's: the owner of a routine. None for `admin`.
+    /// Returns the role whose privileges apply instead of the caller's, such as a routine's owner. None for `admin`.
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(state: &Arc<State>, role: &str) -> Result<Option<Asker>> {
@@ -115,14 +116,14 @@ impl Asker {
     }
 }
 
-/// The role that a change is asked for by.
+/// Returns the role on whose behalf a change is made.
 ///
 /// Errors: `AccessDenied` when the user was dropped.
 pub fn role() -> Result<RoleId> {
-    Ok(asker()?.map_or(ADMIN, |asker| asker.identity.role))
+    Ok(asker()?.map_or(ADMIN, |caller| caller.identity.role))
 }
 
-/// Checks that the caller has rights on a table.
+/// Checks that the caller has the given privileges on a table.
 ///
 /// Errors: `AccessDenied`.
 #[inline]
@@ -139,21 +140,21 @@ fn is_known(user: RoleId, table: TableId, needed: Rights) -> bool {
     })
 }
 
-/// Judges by the catalog, and notes what was allowed for the next time. What is refused is looked up once more when this
-/// instance has caught up with the cluster: the right may have been granted a moment ago.
+/// Checks the privileges in the catalog and caches them. A denial is checked again after catching up with the cluster,
+/// because the privilege may have just been granted.
 fn look_up(user: u32, table: &Table, needed: Rights) -> Result<()> {
     if !session::is_of_cluster(user) {
         return check_made_by_hand(user);
     }
-    let judge = |basis: Basis| -> Result<u64> {
+    let authorize = |basis: Basis| -> Result<u64> {
         basis.check(table.id)?;
-        let asker = asker_of(user, basis)?;
-        let state = &asker.basis.state;
-        state.judge_table(&asker.identity, table, needed).map(|()| state.access.version)
+        let caller = asker_of(user, basis)?;
+        let state = &caller.basis.state;
+        state.judge_table(&caller.identity, table, needed).map(|()| state.access.version)
     };
-    let version = match judge(latest::basis()?) {
+    let version = match authorize(latest::basis()?) {
         Ok(version) => version,
-        Err(_) => judge(latest::caught_up()?)?,
+        Err(_) => authorize(latest::caught_up()?)?,
     };
     KNOWN.with_borrow_mut(|known| {
         let known = known.entry(user).or_default();
@@ -166,39 +167,39 @@ fn look_up(user: u32, table: &Table, needed: Rights) -> Result<()> {
     Ok(())
 }
 
-/// For functions whose handlers look at the names in their arguments.
+/// The access check for functions whose handlers check the objects named in their arguments.
 pub fn by_names(_: &str) -> Result<()> {
     Ok(())
 }
 
-/// For functions that everybody may call who can log in.
+/// The access check for functions that any user who can log in may call.
 pub fn all(_: &str) -> Result<()> {
-    // Before this instance is a member only `admin` can be there.
+    // Before this instance is a member, only `admin` can be connected.
     if node::get().is_ok() { asker().map(drop) } else { Ok(()) }
 }
 
-/// Whether the caller has a ready-made role.
+/// Whether the caller has a predefined role.
 fn is_member(role: RoleId) -> Result<bool> {
-    Ok(asker()?.is_none_or(|asker| asker.identity.is_admin() || asker.identity.has(role)))
+    Ok(asker()?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
 }
 
-/// Whether the caller may see what others do.
+/// Whether the caller may see other users' activity.
 pub fn is_monitor() -> Result<bool> {
     is_member(MONITOR)
 }
 
-/// Whether the caller may look after the cluster.
+/// Whether the caller may operate the cluster.
 pub fn is_operator() -> Result<bool> {
     is_member(OPERATOR)
 }
 
-/// For functions that change how the cluster works.
+/// The access check for functions that need the role `pico_operator`.
 pub fn operator(function: &str) -> Result<()> {
     if is_operator()? { Ok(()) } else { Err(denied(function, "pico_operator")) }
 }
 
 pub fn admin(function: &str) -> Result<()> {
-    // Before this instance is a member only `admin` can be there.
+    // Before this instance is a member, only `admin` can be connected.
     match session::is_of_cluster(session::user()) && !is_member(ADMIN)? {
         true => Err(denied(function, "admin")),
         false => Ok(()),
@@ -206,6 +207,6 @@ pub fn admin(function: &str) -> Result<()> {
 }
 
 fn denied(function: &str, role: &str) -> Error {
-    Error::new(Code::AccessDenied, format!("{function} takes the role {role}"))
+    Error::new(Code::AccessDenied, format!("{function} requires the role {role}"))
         .with_hint(format!("GRANT {role} TO the user"))
 }

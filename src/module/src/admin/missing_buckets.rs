@@ -1,5 +1,5 @@
-//! `picodata.recover{missing = true}`: an operator accepts that a master on restored data lacks the rows of some of its
-//! buckets, which are then served as they are.
+//! `picodata.recover{missing = true}`: an operator accepts that a master restored from a backup lacks the rows of some
+//! of its buckets. Those buckets are then served without them.
 
 use crate::host::{audit, space};
 use crate::node::Node;
@@ -14,14 +14,15 @@ struct Plan {
     confirm: String,
 }
 
-/// Returns the plan, and carries it out when `confirmed` repeats what it says.
+/// Returns the recovery plan, and runs it if `confirmed` equals its confirmation string.
 ///
 /// Errors: `Argument` when nothing is missing here; `Conflict` when something else was confirmed; those of a write.
 pub fn give_up(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
     let (state, count) = (node.state(), storage::get()?.missing_count());
     let me = state.topology.instance(&node.me.name)?;
     if count == 0 {
-        let error = Error::new(Code::Argument, format!("instance \"{}\" is no master that lacks buckets", me.name));
+        let error =
+            Error::new(Code::Argument, format!("instance \"{}\" is not a master with missing buckets", me.name));
         return Err(error.with_hint("call it on the master that `unserved` in picodata.status() names"));
     }
     let plan = Plan {
@@ -40,7 +41,7 @@ pub fn give_up(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
             router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
         }
         Some(_) => {
-            let message = format!("what was confirmed is not what would be done now, which is \"{}\"", plan.confirm);
+            let message = format!("the confirmation does not match the current plan, which is \"{}\"", plan.confirm);
             return Err(Error::new(Code::Conflict, message).with_hint("ask for the plan again, without confirm"));
         }
     }

@@ -1,5 +1,5 @@
-//! What operators ask of the cluster: its state and settings, changes of its members, tables without SQL, and what an
-//! instance does before it ends.
+//! Functions for operators: the cluster's status and settings, membership changes, DDL without SQL, and graceful
+//! shutdown.
 
 mod missing_buckets;
 pub mod placement;

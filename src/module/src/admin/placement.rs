@@ -1,4 +1,4 @@
-//! What operators ask for that moves rows: `picodata.expel`, `set_weight` and `balance`; and `picodata.plan`.
+//! Operator functions that move rows (`picodata.expel`, `set_weight` and `balance`), and `picodata.plan`.
 
 use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
@@ -49,7 +49,7 @@ pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
         Value::Text(word) if word == "auto" => Op::Upkeep(Upkeep::ResetWeight(replicaset)),
         other => {
             let message =
-                format!("the weight of {replicaset} is a whole number from 0 to {WEIGHT_MAX} or 'auto', not {other}");
+                format!("the weight of {replicaset} must be an integer from 0 to {WEIGHT_MAX} or 'auto', not {other}");
             return Err(Error::new(Code::Argument, message));
         }
     };
@@ -61,30 +61,30 @@ pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
 pub fn serve_balance(call: &mut Call<'_>) -> Result<()> {
     let (node, mut args) = (node::get()?, Args::new(call.name(), call.args())?);
     let put = |setting: Setting, value| Op::PutSetting { name: setting.name().into(), value };
-    let bound = match Reader::new(args.required("'on', 'off' or MiB a second")?).value()? {
+    let limit = match Reader::new(args.required("'on', 'off' or MiB a second")?).value()? {
         Value::Text(word) if word == "off" => None,
         Value::Text(word) if word == "on" => Some(Value::Null),
-        bound @ Value::Integer(1..) => Some(bound),
+        limit @ Value::Integer(1..) => Some(limit),
         other => {
             return Err(Error::new(
                 Code::Argument,
-                format!("balance takes on, off, or whole MiB a second from 1, not {other}"),
+                format!("balance takes on, off, or a positive integer of MiB per second, not {other}"),
             ));
         }
     };
-    let ([is_dry_run], switch) = (flags(args, ["dry_run"])?, put(Setting::Balance, Value::Boolean(bound.is_some())));
-    match bound
-        .filter(|bound| !bound.is_null() || node.state().has_tiers())
-        .map(|bound| put(Setting::MoveMibPerS, bound))
+    let ([is_dry_run], switch) = (flags(args, ["dry_run"])?, put(Setting::Balance, Value::Boolean(limit.is_some())));
+    match limit
+        .filter(|limit| !limit.is_null() || node.state().has_tiers())
+        .map(|limit| put(Setting::MoveMibPerS, limit))
     {
-        Some(bound) if is_dry_run => return call.reply(&carry_out(node, bound, true)?),
-        Some(bound) => _ = node.propose(bound, Deadline::after(TIMEOUT_DEFAULT))?,
+        Some(limit) if is_dry_run => return call.reply(&carry_out(node, limit, true)?),
+        Some(limit) => _ = node.propose(limit, Deadline::after(TIMEOUT_DEFAULT))?,
         None => {}
     }
     call.reply(&carry_out(node, switch, is_dry_run)?)
 }
 
-/// Reads the last argument.
+/// Reads the named boolean options from the last argument.
 fn flags<const N: usize>(mut args: Args<'_>, names: [&str; N]) -> Result<[bool; N]> {
     let (options, mut flags) = (Options::read(args.optional()?, &[&names])?, [false; N]);
     for (flag, name) in flags.iter_mut().zip(names) {
@@ -93,14 +93,14 @@ fn flags<const N: usize>(mut args: Args<'_>, names: [&str; N]) -> Result<[bool; 
     args.end().map(|()| flags)
 }
 
-/// Returns the catalog version with the change, or its plan.
+/// Proposes the change and returns the new catalog version; for a dry run, returns its plan instead.
 fn carry_out(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
     let deadline = Deadline::after(TIMEOUT_DEFAULT);
     if is_dry_run {
         return encode(&Plan::after(node, Some(&op), deadline)?);
     }
     let version = node.propose(op, deadline)?.version;
-    // An instance that is expelled may end before the next bulletin.
+    // An expelled instance may exit before the next placement report.
     if node.record().is_some_and(|me| me.stays()) {
         outlook::await_bulletin(version);
     }

@@ -1,11 +1,12 @@
-//! `picodata.recover`: instances are lost for good without which nothing can go on, and an operator decides that it
-//! does.
+//! `picodata.recover`: lets an operator continue after the permanent loss of instances that the cluster depends on.
 //!
-//! Without a majority of the voters, the instance that is asked becomes the only voter of a log that begins behind its
-//! own, and the others take its state over. It has to be the one with the longest log. What it lacks of what the
-//! majority had committed is lost, and so may be rows. With a majority, the log goes on, and what is given up are the
-//! rows that only the lost had: of replicasets with no member in sync left, or with no member at all. The plan says
-//! which. Asked without `confirm`, it only says what it would do.
+//! Without a majority of the voters, the called instance, which must have the longest log, starts a new log after its
+//! own as the only voter, and the others copy its state. Committed entries that it lacks are lost, and rows may be lost
+//! too.
+//!
+//! With a majority, the log continues, and only the rows that no survivor has are given up: those of replicasets with
+//! no in-sync member left, or no member at all. The plan lists them. Without `confirm`, the function only returns the
+//! plan.
 
 use crate::host::{Call, Deadline, fiber, process};
 use crate::net::{CallError, protocol};
@@ -17,14 +18,14 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// The RPC that says where an instance's log ends.
+/// The RPC that returns the end of an instance's Raft log.
 pub const LOG_DOOR: &str = protocol::LOG_END_PROCEDURE;
 
-/// How long a majority may take to show itself.
+/// How long to wait for a majority to respond.
 const MAJORITY_MS: u64 = 2_000;
 const ASK_MS: u64 = 1_000;
 const WRITE_MS: u64 = 10_000;
-/// How long the answer is given to leave before the process restarts: nothing tells that it has left.
+/// The time given to the reply to leave before the process restarts; there is no notification that it was sent.
 const FAREWELL_S: f64 = 0.3;
 
 #[derive(Deserialize)]
@@ -32,23 +33,23 @@ const FAREWELL_S: f64 = 0.3;
 struct Options {
     #[serde(default)]
     lost: Vec<String>,
-    /// Whether this is about buckets that restored data lacks (`missing_buckets`).
+    /// Whether to give up buckets that are missing from restored data (`missing_buckets`).
     #[serde(default)]
     missing: bool,
     #[serde(default)]
     confirm: Option<String>,
 }
 
-/// Where a log ends, in the order in which one is longer than another.
+/// The end of a Raft log. A greater value means a more up-to-date log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct LogEnd {
     last_term: u64,
     last_index: u64,
-    /// The term that the node is in.
+    /// The node's current term.
     term: u64,
 }
 
-/// A recovery as it would be carried out.
+/// The plan of a recovery.
 struct Plan {
     survivors: BTreeSet<InstanceName>,
     losses: Losses,
@@ -56,18 +57,18 @@ struct Plan {
 }
 
 enum Way {
-    /// The log of the majority goes on, while the catalog is at this version.
+    /// The majority continues its log, provided that the catalog is still at this version.
     Majority { version: u64 },
-    /// The log of this instance goes on, which ends so, in a term that none of the survivors has seen.
+    /// This instance continues alone from the end of its log, in a term that no survivor has seen.
     Alone { end: LogEnd, term: u64 },
 }
 
 /// `picodata.recover{lost = {name, ...}, confirm = ...}`: returns the plan,
 /// `{summary=, confirm=, survivors=, behind=, gone=}`, or carries it out when `confirm` repeats what the plan said.
 ///
-/// Errors: `Argument` when there is a majority and nothing that only the lost have, when one of the lost answers, when
-/// another instance has the longer log, or for names that make no sense; `Unreachable` when an instance neither answers
-/// nor is said to be lost; `Conflict` when the plan is not the one that was confirmed.
+/// Errors: `Argument` when there is a majority and the lost instances have no unique data, when a lost instance
+/// responds, when another instance has a longer log, or for invalid names; `Unreachable` when an instance neither
+/// responds nor is listed as lost; `Conflict` when the plan differs from the confirmed one.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let usage = |e: rmp_serde::decode::Error| {
         Error::new(Code::Argument, format!("picodata.recover takes {{lost = {{names}}, confirm = text}}: {e}"))
@@ -84,9 +85,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut plan = plan(node, &lost)?;
     let Some(confirmed) = options.confirm else { return call.reply(&plan.encode(&lost)) };
     plan.check(&lost, &confirmed)?;
-    // A master that is cut off, with those that are lost, may have a lease.
+    // A master that is partitioned together with the lost instances may still hold a lease.
     fiber::sleep(node.state().settings.count(Setting::LeaseMs) as f64 / 1e3);
-    // Those that are lost may have come back meanwhile.
+    // The lost instances may have come back meanwhile.
     plan = self::plan(node, &lost)?;
     plan.check(&lost, &confirmed)?;
     log::warn!("{}", plan.summary(&lost));
@@ -108,7 +109,7 @@ fn go_on_alone(
     lost: &BTreeSet<InstanceName>,
     term: u64,
 ) -> Result<()> {
-    // An instance that still waits to be let in finds that it can not be, and ends: it restarts too.
+    // An instance that is still starting fails and exits now: make it restart in that case too.
     process::set_tireless(true);
     node.raft
         .recover(lost.clone(), term, Deadline::after_ms(WRITE_MS))
@@ -117,8 +118,8 @@ fn go_on_alone(
     fiber::spawn("pico_recover", || {
         fiber::sleep(FAREWELL_S);
         let error = process::begin_again();
-        log::error!("the process does not restart, and ends: {error}");
-        // SAFETY: sends this process the signal by which Tarantool shuts down in good order.
+        log::error!("the process could not restart and is shutting down: {error}");
+        // SAFETY: sends this process the signal on which Tarantool shuts down gracefully.
         unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };
     })
     .map(drop)
@@ -127,7 +128,7 @@ fn go_on_alone(
 fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
     let refuse = |message: String| Error::new(Code::Argument, message);
     if lost.is_empty() || lost.contains(&node.me.name) {
-        return Err(refuse("name the instances that are lost, this one not among them".into()));
+        return Err(refuse("lost must name at least one instance, and must not include this one".into()));
     }
     let has_majority = node.raft.catch_up(Deadline::after_ms(MAJORITY_MS)).is_ok();
     let state = node.state();
@@ -154,8 +155,8 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
             }
             (Err(_), true) => {}
             (Err(error), false) => {
-                let message = format!("instance \"{name}\" does not answer, and is not said to be lost: {error}");
-                return Err(Error::new(Code::Unreachable, message).with_hint("start it, or name it lost as well"));
+                let message = format!("instance \"{name}\" does not answer and is not listed as lost: {error}");
+                return Err(Error::new(Code::Unreachable, message).with_hint("start it, or add it to lost"));
             }
         }
     }
@@ -169,7 +170,7 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
 fn plan_of_majority(node: &Node, state: &State, lost: &BTreeSet<InstanceName>, losses: Losses) -> Result<Plan> {
     let refuse = |message: String| Error::new(Code::Argument, message);
     if losses == Losses::default() {
-        let message = "the cluster has a majority of its voters, and others have all rows of the lost: \
+        let message = "the cluster has a majority of its voters, and other instances have all rows of the lost ones: \
             nothing has to be given up";
         let hint = "picodata.expel removes an instance that does not come back";
         return Err(refuse(message.into()).with_hint(hint));
@@ -197,7 +198,7 @@ fn ask_log(node: &Node, instance: &Instance) -> Result<LogEnd> {
     Ok(LogEnd { last_term: reader.uint()?, last_index: reader.uint()?, term: reader.uint()? })
 }
 
-/// `picodata.peer.log_end()`: also the protocol that this instance reads.
+/// `picodata.peer.log_end()`: returns the end of this instance's Raft log, and its protocol version.
 pub fn serve_log(call: &mut Call<'_>) -> Result<()> {
     let end = here(node::get()?);
     let mut reply = Vec::new();
@@ -206,8 +207,7 @@ pub fn serve_log(call: &mut Call<'_>) -> Result<()> {
 }
 
 impl Plan {
-    /// The text that has to be repeated: which instances are given up, and behind which entry of its log, or with which
-    /// replicasets.
+    /// Returns the confirmation string: the lost instances, and either the last log index or the affected replicasets.
     fn confirm(&self, lost: &BTreeSet<InstanceName>) -> String {
         let lost = list(lost);
         match &self.way {
@@ -226,27 +226,27 @@ impl Plan {
         if confirmed == wanted {
             return Ok(());
         }
-        let message = format!("what was confirmed is not what would be done now, which is \"{wanted}\"");
+        let message = format!("the confirmation does not match the current plan, which is \"{wanted}\"");
         Err(Error::new(Code::Conflict, message).with_hint("ask for the plan again, without confirm"))
     }
 
     fn summary(&self, lost: &BTreeSet<InstanceName>) -> String {
         let mut text = format!(
-            "{} go on without {}, which must never run again on their old data.",
+            "{} continue without {}, which must never run again on their old data.",
             list(&self.survivors),
             list(lost)
         );
         if let Way::Alone { end, .. } = &self.way {
             let _ = write!(
                 text,
-                "\nChanges of the catalog behind entry {} of the log are lost if a majority had made them.",
+                "\nCatalog changes after entry {} of the log are lost, even if they were committed.",
                 end.last_index
             );
         }
         for replicaset in &self.losses.behind {
             let _ = write!(
                 text,
-                "\nReplicaset {replicaset} may lose its last acknowledged writes: nobody in sync is left."
+                "\nReplicaset {replicaset} may lose its last acknowledged writes: no in-sync member is left."
             );
         }
         for (replicaset, buckets) in &self.losses.gone {

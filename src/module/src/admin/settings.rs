@@ -1,4 +1,4 @@
-//! `picodata.settings()`: every setting of the cluster, with what it means.
+//! `picodata.settings()`: every cluster setting with its value, default and description.
 
 use crate::host::Call;
 use crate::node;

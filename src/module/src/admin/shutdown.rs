@@ -1,9 +1,9 @@
-//! The orderly stop of an instance. Running work finishes within `role_drain_s`, and other instances take over.
+//! Graceful shutdown of an instance. Running work gets `role_drain_s` to finish, and other instances take over.
 //!
 //! ```text
 //! Draining   the instance refuses its own clients and claims no tasks; it still serves other instances
 //! Paused     it refuses new programs until the running ones have ended; then it hands its replicaset over
-//!            computes finish, or go back to their queues
+//!            compute tasks finish, or go back to their queues
 //! Closed     other instances are told to send nothing more; roles and procedures stop; the last requests are answered
 //! ```
 
@@ -22,18 +22,18 @@ use model::{Code, Error, Result};
 use std::time::{Duration, Instant};
 use wire::message::encode;
 
-/// How long the handover of the replicaset may take, and that of Raft's leadership.
+/// The timeouts for handing over the replicaset and the Raft leadership.
 const REPLICASET_MS: u64 = 2_000;
 const RAFT_MS: u64 = 1_000;
 /// The time that each later step gets even when `role_drain_s` is used up.
 const STEP: Duration = Duration::from_secs(1);
 const ROLES_MS: u64 = 2_000;
 const RELEASE_MS: u64 = 3_000;
-/// More than all steps after `role_drain_s` can take together. docs/operating.md and the systemd unit depend on it.
+/// Exceeds the total time of all steps after `role_drain_s`. docs/operating.md and the systemd unit depend on it.
 const MARGIN_S: usize = 20;
 
-/// Has running work tracked, and keeps Tarantool's limit on shutdown triggers above the time that a stop may take. From
-/// 2.8 on that limit is 3 s by default, and it is read before the first trigger runs.
+/// Starts tracking running work, and keeps Tarantool's timeout for shutdown triggers above the time that a shutdown may
+/// take. Since 2.8 that timeout is 3 s by default, and it is read before the first trigger runs.
 pub fn prepare(node: &'static Node) -> Result<()> {
     drain::start()?;
     let follow = move || -> Result<()> {
@@ -55,7 +55,7 @@ fn drain_s(state: &State) -> usize {
     state.settings.count(Setting::RoleDrainS)
 }
 
-/// Runs the stop; returns when the process may end. Yields.
+/// Runs the shutdown; returns when the process may exit. Yields.
 pub fn run() -> Result<()> {
     let node = node::get()?;
     // The cluster has given the work of an offline or expelled instance to others.
@@ -65,7 +65,7 @@ pub fn run() -> Result<()> {
     drain::set_phase(Phase::Draining);
     tasks::wake();
     if let Some(computes) = tasks::compute::pool().filter(|pool| pool.is_busy(Deadline::after(STEP))) {
-        // Not after the computes: a supervisor may kill the process before they end.
+        // Step down before waiting for compute tasks: a process supervisor may kill the process before they finish.
         step_down(node, deadline);
         drain::set_phase(Phase::Draining);
         tasks::wake();
@@ -74,7 +74,7 @@ pub fn run() -> Result<()> {
     }
     step_down(node, deadline);
 
-    let told = stopping::announce(node, Deadline::after(STEP));
+    let notified = stopping::announce(node, Deadline::after(STEP));
     drain::set_phase(Phase::Closed);
     if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
         log::warn!("stopping: {error}");
@@ -82,7 +82,7 @@ pub fn run() -> Result<()> {
     supervisor::close_all();
     drain::await_running(Deadline::after(STEP), || true);
     hand_raft_over(node);
-    stopping::flush(node, told, Deadline::after(STEP));
+    stopping::flush(node, notified, Deadline::after(STEP));
     notes::write_number(notes::STOPPED_KEY, clock::wall_us().unsigned_abs())
 }
 
@@ -92,15 +92,16 @@ fn step_down(node: &Node, deadline: Deadline) {
         log::warn!("stopping: some calls are still running after role_drain_s, and will be interrupted");
     }
     if let Err(error) = hand_replicaset_over(node) {
-        log::warn!("this instance ends as a master: {error}");
+        log::warn!("this instance is stopping without handing over its replicaset: {error}");
     }
     hand_raft_over(node);
 }
 
-/// Reaches a moment at which no program is running, and pauses there. Returns false when the deadline comes first.
+/// Waits for a point at which no program is running, and stays paused there. Returns false if the deadline comes first.
 ///
-/// Callers on other instances wait during a pause, so it is kept short: long calls end while new ones are still accepted,
-/// and a pause lasts only a little longer than they took. It also has to end when a running call waits for a refused one.
+/// Callers on other instances wait during a pause, so it is kept short: long calls finish while new ones are still
+/// accepted, and a pause lasts only a little longer than those took. The limit also prevents a deadlock when a running
+/// call waits for a refused one.
 fn finish_calls(deadline: Deadline) -> bool {
     loop {
         let (began, fragments) = (Instant::now(), fragments::keys());
@@ -115,7 +116,7 @@ fn finish_calls(deadline: Deadline) -> bool {
     }
 }
 
-/// Tries again while another member is there that may be in sync soon, as right after a change of master.
+/// Hands the replicaset over, retrying while another online member may soon be in sync, as after a change of master.
 fn hand_replicaset_over(node: &Node) -> Result<()> {
     let deadline = Deadline::after_ms(REPLICASET_MS);
     loop {
@@ -141,7 +142,7 @@ fn try_to_hand_over(node: &Node, deadline: Deadline) -> Result<()> {
         return Err(Error::new(Code::Conflict, "no other member is in sync"));
     }
     let master = topology::hand_over(node, &replicaset.name, (None, false), deadline)?;
-    log::info!("{master} is the master in place of this instance, which ends");
+    log::info!("{master} has taken over as master from this stopping instance");
     Ok(())
 }
 
@@ -155,13 +156,15 @@ fn hand_raft_over(node: &Node) {
             && follower.state == FollowerState::Replicate
             && status.membership.voters.contains(&follower.raft_id)
     };
-    let Some(heir) = status.followers.iter().filter(is_fit).max_by_key(|follower| follower.matched) else { return };
-    node.raft.transfer_leader(heir.raft_id);
+    let Some(successor) = status.followers.iter().filter(is_fit).max_by_key(|follower| follower.matched) else {
+        return;
+    };
+    node.raft.transfer_leader(successor.raft_id);
     let deadline = Deadline::after_ms(RAFT_MS);
-    // Whoever had this instance propose hears the outcome from here alone.
-    // Others turn to the next leader when they hear of it, as this one does.
+    // Stay until local proposals finish, because their callers learn the outcome only from here, and until the next
+    // leader is known, which the others learn at about the same time.
     let is_needed = || node.raft.is_leader() || node.raft.is_proposing() || node.raft.status().leader.is_none();
     while is_needed() && node.raft.changed.wait(deadline) == Parked::Woken {}
-    // The answers leave at the end of a turn of the event loop.
+    // Responses are sent at the end of a turn of the event loop.
     fiber::sleep_zero();
 }

@@ -1,4 +1,4 @@
-//! `picodata.status()`: what this instance knows of the cluster.
+//! `picodata.status()`: this instance's view of the cluster.
 
 use crate::host::Call;
 use crate::moving::troubles;
@@ -18,7 +18,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
-    let bulletin = outlook::bulletin(state);
+    let report = outlook::bulletin(state);
     let raft = node.raft.status();
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
@@ -44,7 +44,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     write_str(out, "replicasets");
     write_array_len(out, topology.replicasets.len());
     for replicaset in topology.replicasets.values() {
-        write_replicaset(state, replicaset, &bulletin, out);
+        write_replicaset(state, replicaset, &report, out);
     }
     let differs = topology.instances.values().filter(|instance| instance.is_online()).flat_map(|instance| {
         let found = progress::lag(node, &instance.name).schema.into_iter().flat_map(|schema| schema.differs);
@@ -64,10 +64,10 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
     write_str(out, "work");
-    wire::message::encode(&bulletin.work).map(|work| out.extend(work))
+    wire::message::encode(&report.work).map(|work| out.extend(work))
 }
 
-/// How many buckets of a replicaset can not be read now, and why; None when all can.
+/// Returns the number of a replicaset's buckets that cannot be read now, and the reason; None when all can.
 fn unserved(node: &Node, state: &State, replicaset: &Replicaset) -> Option<(u32, String)> {
     let name = &replicaset.name;
     let owned = state.placement.map(&replicaset.tier).map_or(0, |map| map.count_of(name));
@@ -77,14 +77,14 @@ fn unserved(node: &Node, state: &State, replicaset: &Replicaset) -> Option<(u32,
         None => (owned, "it has no master".into()),
         Some(master) if !master.is_online() => (owned, format!("its master {} is offline", master.name)),
         Some(master) => {
-            let why = format!("they moved after the backup was made that {} runs on", master.name);
+            let why = format!("they moved after the backup from which {} was restored", master.name);
             (progress::lag(node, &master.name).missing_buckets, why)
         }
     };
     (count > 0).then(|| (count, format!("{count} buckets of {name} are not served: {why}")))
 }
 
-/// A cluster of several instances that stops when one particular instance does.
+/// Returns a warning if a cluster of several instances has only one voter.
 fn single_voter(state: &State, raft: &consensus::Status) -> Option<String> {
     let members = || state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let voters: Vec<&Instance> = members().filter(|instance| raft.membership.is_voter(instance.raft_id)).collect();
@@ -92,7 +92,7 @@ fn single_voter(state: &State, raft: &consensus::Status) -> Option<String> {
     Some(format!("only {} votes: the cluster stops when it does; it takes three voters to survive a loss", voter.name))
 }
 
-/// An instance's part in keeping rows; None once it is expelled.
+/// Returns an instance's storage role; None once it is expelled.
 fn role(state: &State, instance: &Instance, is_master: bool) -> Option<&'static str> {
     let has_buckets = state.topology.tiers.get(&instance.tier).is_some_and(|tier| tier.bucket_count > 0);
     match instance.state {
@@ -103,14 +103,14 @@ fn role(state: &State, instance: &Instance, is_master: bool) -> Option<&'static 
     }
 }
 
-/// Why the last attempt failed to connect to an instance that is not known to be online.
+/// Returns the last connection error for an instance that is not known to be online.
 fn connection_error(node: &Node, instance: &Instance) -> Option<String> {
     let is_other = instance.name != node.me.name && instance.state != InstanceState::Expelled;
     if !is_other || instance.is_online() && node.raft.leader().is_some() {
         return None;
     }
     let peer = node.pool.peer(&instance.address).ok()?;
-    // For the next call: nothing else may connect to it from here.
+    // Start an attempt for the next call to report: nothing else may be connecting to it from here.
     peer.connect();
     peer.failure().map(|error| error.message)
 }
@@ -172,13 +172,13 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     labels.into_iter().flatten().for_each(|(name, value)| text(out, name, Some(value)));
 }
 
-fn write_replicaset(state: &State, replicaset: &Replicaset, bulletin: &Bulletin, out: &mut Vec<u8>) {
+fn write_replicaset(state: &State, replicaset: &Replicaset, report: &Bulletin, out: &mut Vec<u8>) {
     let map = state.placement.map(&replicaset.tier);
     let buckets = map.map_or(0, |map| {
         let owned = map.ranges().iter().filter(|range| range.replicaset == replicaset.name);
         owned.map(|range| u64::from(range.buckets.count())).sum()
     });
-    let (used, bytes) = bulletin.bytes.get(&replicaset.name).copied().unzip();
+    let (used, bytes) = report.bytes.get(&replicaset.name).copied().unzip();
     write_map_len(out, 10);
     optional_number(out, "bytes", bytes);
     optional_number(out, "memory_used", used);

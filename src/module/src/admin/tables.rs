@@ -1,4 +1,4 @@
-//! Tables without SQL: `picodata.create_table`, `picodata.drop_table`, `picodata.create_index`.
+//! DDL without SQL: `picodata.create_table`, `picodata.drop_table`, `picodata.create_index`.
 
 use crate::access;
 use crate::host::{Call, Deadline};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 use std::fmt;
 use std::time::Duration;
 
-/// How long a change may take where the caller set no limit.
+/// The timeout of a change when the caller sets none.
 const TIMEOUT_S: f64 = 10.0;
 
 #[derive(Deserialize)]
@@ -85,7 +85,7 @@ struct IndexOptions {
     timeout: Option<f64>,
 }
 
-/// `create_table(options)`: true when it was made, false when it was there and `if_not_exists` was given.
+/// `create_table(options)`: true when the table was created, false when it existed and `if_not_exists` was given.
 pub fn serve_create_table(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy();
     let mut reader = arguments(&bytes, 1..=1, "picodata.create_table takes one table of options")?;
@@ -112,8 +112,8 @@ pub fn serve_drop_table(call: &mut Call<'_>) -> Result<()> {
         [] | [0xc0] | [0x90] => Options::default(),
         rest => read(rest, "picodata.drop_table")?,
     };
-    let forgiven = options.if_exists.then_some(Code::NoSuchTable);
-    change(call, SchemaChange::DropTable { table, cascade: false }, forgiven, options.timeout)
+    let ignored = options.if_exists.then_some(Code::NoSuchTable);
+    change(call, SchemaChange::DropTable { table, cascade: false }, ignored, options.timeout)
 }
 
 /// `create_index(table, options)`.
@@ -126,8 +126,8 @@ pub fn serve_create_index(call: &mut Call<'_>) -> Result<()> {
     let definition = state.schema.table(&table)?;
     let columns = positions(definition, &options.columns)?;
     let index = Index { id: 0, name: options.name, columns, unique: options.unique };
-    let forgiven = options.if_not_exists.then_some(Code::AlreadyExists);
-    change(call, SchemaChange::CreateIndex { table, index }, forgiven, options.timeout)
+    let ignored = options.if_not_exists.then_some(Code::AlreadyExists);
+    change(call, SchemaChange::CreateIndex { table, index }, ignored, options.timeout)
 }
 
 fn arguments<'a>(bytes: &'a [u8], counts: std::ops::RangeInclusive<usize>, usage: &str) -> Result<Reader<'a>> {
@@ -138,20 +138,20 @@ fn arguments<'a>(bytes: &'a [u8], counts: std::ops::RangeInclusive<usize>, usage
     Ok(reader)
 }
 
-fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8], door: &str) -> Result<T> {
-    rmp_serde::from_slice(bytes).map_err(|e| Error::new(Code::Argument, format!("{door}: {e}")))
+fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8], function: &str) -> Result<T> {
+    rmp_serde::from_slice(bytes).map_err(|e| Error::new(Code::Argument, format!("{function}: {e}")))
 }
 
-/// Carries the change out and returns whether there was anything to do.
-fn change(call: &mut Call<'_>, change: SchemaChange, forgiven: Option<Code>, timeout_s: Option<f64>) -> Result<()> {
+/// Runs the change and replies with true, or with false if it failed with the code `ignored`.
+fn change(call: &mut Call<'_>, change: SchemaChange, ignored: Option<Code>, timeout_s: Option<f64>) -> Result<()> {
     let seconds = timeout_s.unwrap_or(TIMEOUT_S);
     if !(seconds > 0.0 && seconds <= 3600.0) {
-        return Err(Error::new(Code::Argument, "timeout is a number of seconds, more than 0 and up to 3600"));
+        return Err(Error::new(Code::Argument, "timeout must be a number of seconds, more than 0 and at most 3600"));
     }
     let changed =
         match schema_change::change(change, access::role()?, Deadline::after(Duration::from_secs_f64(seconds))) {
             Ok(()) => true,
-            Err(error) if Some(error.code) == forgiven => false,
+            Err(error) if Some(error.code) == ignored => false,
             Err(error) => return Err(error),
         };
     let mut reply = Vec::new();
@@ -164,12 +164,14 @@ fn table_of(options: TableOptions) -> Result<Table> {
     let engine = match options.engine.as_deref() {
         None | Some("memtx") => Engine::Memtx,
         Some("vinyl") => Engine::Vinyl,
-        Some(other) => return Err(Error::new(Code::Argument, format!("engine is 'memtx' or 'vinyl', not '{other}'"))),
+        Some(other) => {
+            return Err(Error::new(Code::Argument, format!("engine must be 'memtx' or 'vinyl', not '{other}'")));
+        }
     };
     let durability = match options.durability.as_deref() {
         None => Durability::default(),
         Some(name) => Durability::named(name).ok_or_else(|| {
-            Error::new(Code::Argument, format!("durability is 'replicated' or 'local', not '{name}'"))
+            Error::new(Code::Argument, format!("durability must be 'replicated' or 'local', not '{name}'"))
         })?,
     };
     let mut table = Table {
@@ -199,7 +201,10 @@ fn table_of(options: TableOptions) -> Result<Table> {
             tier: options.tier.unwrap_or_else(|| "default".into()).into(),
         },
         Some(other) => {
-            return Err(Error::new(Code::Argument, format!("distribution is 'sharded' or 'global', not '{other}'")));
+            return Err(Error::new(
+                Code::Argument,
+                format!("distribution must be 'sharded' or 'global', not '{other}'"),
+            ));
         }
     };
     Ok(table)
@@ -207,7 +212,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
 
 fn column_of(ColumnOptions(NamedColumn { name, ty, nullable }): ColumnOptions) -> Result<Column> {
     let Some(ty) = ColumnType::from_name(&ty) else {
-        return Err(Error::new(Code::Argument, format!("column \"{name}\" has a type that is not known: '{ty}'")));
+        return Err(Error::new(Code::Argument, format!("column \"{name}\" has an unknown type: '{ty}'")));
     };
     Ok(Column::new(name, ty, nullable))
 }

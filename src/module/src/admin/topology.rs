@@ -6,8 +6,8 @@ use catalog::{Instance, Op, Upkeep};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
 
-/// `picodata.switchover(replicaset[, instance])`: the master of a replicaset hands over to another member in sync, to
-/// this one if it is named. Returns the name of the new master.
+/// `picodata.switchover(replicaset[, instance])`: makes another in-sync member, or the named one, the master of a
+/// replicaset. Returns the name of the new master.
 pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
     let usage = || Error::new(Code::Argument, "picodata.switchover takes the name of a replicaset and of an instance");
     let mut reader = Reader::new(call.args());
@@ -27,11 +27,11 @@ pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-/// Has the master of a replicaset hand over, to any member in sync if none is named, and waits for it. Returns the new
-/// master. One that `is_chosen` by an operator is not handed back by the governor.
+/// Switches a replicaset's master to the named member, or to any in-sync member, and waits for it. Returns the new
+/// master. The governor does not switch back from a master that `is_chosen` by an operator.
 ///
-/// Errors: `Conflict` when no member can take over, or the one named did not keep up; `Unknown` when the switchover is
-/// in the catalog and was not carried out in time.
+/// Errors: `Conflict` when no member can take over, or the named one did not keep up; `Unknown` when the switchover is
+/// in the catalog but did not finish in time.
 pub fn hand_over(
     node: &Node,
     name: &ReplicasetName,
@@ -64,7 +64,7 @@ pub fn hand_over(
     });
     let master = master.map_err(|_| {
         Error::new(Code::Unknown, "the cluster has agreed to the switchover, but it was not carried out in time")
-            .with_hint("it can be yet: look at the master in picodata.status()")
+            .with_hint("it may still happen: check the master in picodata.status()")
     })?;
     if master == to {
         return Ok(to);

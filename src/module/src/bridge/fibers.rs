@@ -1,4 +1,4 @@
-//! Fibers that run what worker threads ask for and what may yield. They are kept for reuse while there is work.
+//! A pool of fibers that run the worker threads' requests that may yield. Fibers are reused while there is work.
 
 use crate::host::clock::Deadline;
 use crate::host::fiber::{self, Event};
@@ -7,9 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Jobs beyond this many at once wait for a fiber.
+/// Further jobs wait for a free fiber.
 const FIBERS_MAX: usize = 512;
-/// A fiber without work ends after this time.
+/// An idle fiber exits after this time.
 const IDLE_MS: u64 = 5_000;
 
 pub type Job = Box<dyn FnOnce()>;
@@ -40,8 +40,8 @@ fn fibers() -> Result<Rc<Fibers>> {
     })
 }
 
-/// Runs `job` in a fiber, soon. The number of jobs is bounded by the permits of `tx`; without memory for a fiber it is
-/// dropped, which its sender sees.
+/// Queues `job` to run in a fiber. The permits in `tx` limit the number of jobs. If no fiber can be allocated, the job
+/// is dropped, which its sender notices.
 pub fn submit(job: Job) {
     let fibers = match fibers() {
         Ok(fibers) => fibers,
@@ -59,7 +59,7 @@ pub fn submit(job: Job) {
                 log::error!("no fiber for a worker thread's request: {error}");
                 fibers.jobs.borrow_mut().clear();
             }
-            // The fibers that run will come to it.
+            // The running fibers will pick the job up.
             Err(_) => {}
         }
     }
@@ -84,7 +84,7 @@ impl Fibers {
         loop {
             let job = self.jobs.borrow_mut().pop_front();
             let Some(job) = job else { return };
-            // The job contains its own panics.
+            // The job catches its own panics.
             job();
         }
     }

@@ -1,9 +1,9 @@
 //! The bridge between the tx thread, on which Tarantool's API works, and tokio's worker threads, which plan and run
 //! queries.
 //!
-//! A fiber that needs work done elsewhere calls `run` and parks until the future is done. Code on a worker thread that
-//! needs Tarantool awaits `on_tx`, for what takes microseconds, or `on_tx_fiber`, for what may yield. Worker threads
-//! never call Tarantool themselves: everything crosses through `host::inbox`.
+//! A fiber that needs a worker thread calls `run` and parks until the future is done. Code on a worker thread that
+//! needs Tarantool awaits `on_tx` for work that takes microseconds, or `on_tx_fiber` for work that may yield. Worker
+//! threads never call Tarantool themselves: everything goes through `host::inbox`.
 
 mod fibers;
 mod run;
@@ -22,8 +22,8 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) -> Result<tokio:
     Ok(threads::handle()?.spawn(future).abort_handle())
 }
 
-/// Ends the worker threads' part in the process: fibers that wait for them get `NotReady`, and what they ask of the tx
-/// thread from now on is refused. Called on the tx thread when Tarantool begins to shut down.
+/// Stops the worker threads: fibers that wait for them get `NotReady`, and their further requests to the tx thread are
+/// refused. Called on the tx thread when Tarantool begins to shut down.
 pub fn shut_down() {
     threads::stop();
     crate::host::inbox::close();

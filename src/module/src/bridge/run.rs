@@ -1,4 +1,4 @@
-//! From a fiber to the worker threads and back: `run`.
+//! Runs a future on the worker threads while the calling fiber waits for its result.
 
 use super::threads;
 use crate::host::clock::Deadline;
@@ -12,16 +12,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use wire::slots::{Key, Slots};
 
-/// Fibers that wait for worker threads at the same time.
+/// The most fibers that can wait for worker threads at once.
 pub const RUNNING_MAX: usize = 8 << 10;
 
 thread_local! {
-    /// The fibers that wait. Their results are beside them, in the `Parcel`s.
+    /// The waiting fibers. Their results are stored separately, in `ResultCell`s.
     static WAITING: RefCell<Slots<Waiter>> = RefCell::new(Slots::new(RUNNING_MAX));
     static GAVE_UP: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Where a future's result waits for its fiber.
+/// Holds a future's result until its fiber takes it.
 type Parcel<T> = Arc<Mutex<Option<Result<T>>>>;
 
 /// Runs `future` on the worker threads and parks the fiber until it is done. When `deadline` passes first, or the fiber
@@ -51,24 +51,25 @@ pub fn run<T: Send + 'static>(
 }
 
 fn panicked() -> Error {
-    Error::internal("a defect of picodata ended the work").with_hint("the instance's log has the backtrace")
+    Error::internal("the request failed because of a bug in picodata").with_hint("the instance's log has the backtrace")
 }
 
-/// Wakes all fibers that wait: no worker thread is left to answer them.
+/// Wakes all waiting fibers, because the worker threads have stopped.
 pub(super) fn give_up() {
     GAVE_UP.set(true);
     WAITING.with_borrow_mut(|waiting| waiting.iter_mut().for_each(|waiter| waiter.wake()));
 }
 
-/// The running fiber among those that wait; leaves them when dropped.
+/// Registers the running fiber as waiting, until dropped.
 struct Waiting {
     key: Key,
 }
 
 impl Waiting {
     fn new() -> Result<Waiting> {
-        let full =
-            |_| Error::new(Code::LimitExceeded, format!("{RUNNING_MAX} requests wait for worker threads already"));
+        let full = |_| {
+            Error::new(Code::LimitExceeded, format!("{RUNNING_MAX} requests are already waiting for worker threads"))
+        };
         let key = WAITING.with_borrow_mut(|waiting| waiting.insert(Waiter::new())).map_err(full)?;
         Ok(Waiting { key })
     }
@@ -96,7 +97,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Brings the result to the fiber when the task ends in any way, also by being dropped unfinished.
+/// Delivers the result and wakes the fiber however the task ends, even if it is dropped unfinished.
 struct Delivery<T: Send + 'static> {
     key: Key,
     parcel: Parcel<T>,
@@ -113,7 +114,7 @@ impl<T: Send + 'static> Drop for Delivery<T> {
     fn drop(&mut self) {
         *self.parcel.lock().unwrap_or_else(PoisonError::into_inner) = self.result.take();
         let key = self.key;
-        // Refused only during shutdown, when `give_up` wakes the fiber instead.
+        // This fails only during shutdown, when `wake_all` wakes the fiber instead.
         inbox::post(move || {
             WAITING.with_borrow_mut(|waiting| {
                 if let Some(waiter) = waiting.get_mut(key) {

@@ -1,5 +1,4 @@
-//! Tokio's runtime: made when it is first needed, which must be after `box.cfg`, because a process that forks keeps
-//! none of its threads.
+//! The tokio runtime. It is created on first use, which must be after `box.cfg`, because threads do not survive a fork.
 
 use crate::host::processor;
 use model::{Code, Error, Result};
@@ -22,20 +21,20 @@ enum State {
 
 static STATE: Mutex<State> = Mutex::new(State::NotStarted);
 
-/// Sets how many worker threads there will be; without effect once they run. 0 means one for each processor.
+/// Sets the number of worker threads; has no effect once they run. 0 means one for each processor.
 ///
 /// Errors: `Config` when there are too many.
 pub fn configure(workers: usize) -> Result<()> {
     if workers > WORKERS_MAX {
-        return Err(Error::new(Code::Config, format!("{workers} worker threads are more than {WORKERS_MAX}")));
+        return Err(Error::new(Code::Config, format!("{workers} worker threads exceed the limit of {WORKERS_MAX}")));
     }
     WORKERS.store(workers, Ordering::Relaxed);
     Ok(())
 }
 
-/// The runtime, made by the first call.
+/// Returns the runtime, creating it on the first call.
 ///
-/// Errors: `NotReady` during shutdown, `Storage` when threads can not be made.
+/// Errors: `NotReady` during shutdown, `Storage` when threads cannot be created.
 pub fn handle() -> Result<Handle> {
     let mut state = STATE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     match &*state {
@@ -72,7 +71,7 @@ fn start() -> Result<Runtime> {
         .on_thread_park(processor::park)
         .enable_time()
         .build()
-        .map_err(|error| Error::new(Code::Storage, format!("worker threads can not be started: {error}")))
+        .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))
 }
 
 /// Leaves the process's signals to the tx thread, where Tarantool expects them.
@@ -85,15 +84,15 @@ fn block_signals() {
     }
 }
 
-/// Gives Tarantool's own threads ten times the share of a processor that they and this thread want: queries take what
-/// is left by requests of microseconds.
+/// Lowers this thread's priority, so that Tarantool's threads get ten times its share of a contended processor: queries
+/// must not delay short requests.
 fn lower_priority() {
     const NICENESS: libc::c_int = 10;
-    // SAFETY: on Linux 0 names the calling thread. A refusal leaves it as it is, which is harmless.
+    // SAFETY: on Linux 0 means the calling thread. A failure leaves the priority unchanged, which is harmless.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS) };
 }
 
-/// Lets the threads end without waiting for them: one may be deep in a computation.
+/// Stops the threads without waiting for them: one may be in a long computation.
 pub(super) fn stop() {
     let mut state = STATE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if let State::Running(runtime) = std::mem::replace(&mut *state, State::Stopped) {

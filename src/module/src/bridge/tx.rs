@@ -1,4 +1,4 @@
-//! From a worker thread to the tx thread and back: `on_tx` and `on_tx_fiber`.
+//! Runs a closure on the tx thread for a worker thread, which awaits its result.
 
 use super::{fibers, threads};
 use crate::host::processor;
@@ -6,16 +6,16 @@ use crate::host::{guard, inbox};
 use model::Result;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Requests to the tx thread that wait at the same time; more wait for a permit. Together with `run::RUNNING_MAX`
-/// results they always fit the inbox.
+/// The most concurrent requests to the tx thread; further ones wait for a permit. Together with `run::RUNNING_MAX`
+/// results they always fit in the inbox.
 const REQUESTS_MAX: usize = 16 << 10;
 
 static PERMITS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
 const _: () = assert!(REQUESTS_MAX + super::run::RUNNING_MAX <= inbox::JOBS_MAX / 2);
 
-/// Runs `f` on the tx thread, between two fibers. It must not yield and should take some 100 us at most. When the
-/// answer is no longer awaited by then, it does not run.
+/// Runs `f` on the tx thread. It must not yield and should take at most about 100 us. It is skipped if its result is no
+/// longer awaited.
 ///
 /// Errors: those of `f`; `Internal` when it panicked; `NotReady` during shutdown.
 pub async fn on_tx<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
@@ -29,18 +29,18 @@ pub async fn on_tx_fiber<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send
     cross(f, fibers::submit).await
 }
 
-/// Takes `f` across; `start` runs it there, at once or later.
+/// Sends `f` to the tx thread, where `start` runs it, at once or later.
 async fn cross<T: Send + 'static>(
     f: impl FnOnce() -> Result<T> + Send + 'static,
     start: impl FnOnce(fibers::Job) + Send + 'static,
 ) -> Result<T> {
     let permit = PERMITS.acquire().await.map_err(|_| threads::stopped())?;
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let is_posted = inbox::post(move || {
         let job = move || {
-            if !answer.is_closed() {
-                // No task awaits the answer when this fails.
-                let _ = answer.send(guard::contain(f));
+            if !sender.is_closed() {
+                // This fails only if the result is no longer awaited.
+                let _ = sender.send(guard::contain(f));
             }
             drop(permit);
         };
@@ -49,7 +49,7 @@ async fn cross<T: Send + 'static>(
     if !is_posted {
         return Err(threads::stopped());
     }
-    // The tx thread may wait for this very processor.
+    // The tx thread may be waiting for this processor.
     processor::give_way();
-    answered.await.unwrap_or_else(|_| Err(threads::stopped()))
+    receiver.await.unwrap_or_else(|_| Err(threads::stopped()))
 }

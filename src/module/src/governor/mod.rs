@@ -1,7 +1,7 @@
-//! The governor at work: on the Raft leader, one fiber looks at the cluster, asks the crate `governor` for the next
-//! step, and has it carried out.
+//! Runs the governor. On the Raft leader, one fiber observes the cluster, gets the next step from the crate `governor`,
+//! and executes it.
 //!
-//! It keeps nothing that matters: the next leader begins by asking all instances again.
+//! It has no persistent state: the next leader starts by requesting reports from all instances again.
 
 mod observer;
 pub mod report;
@@ -22,17 +22,17 @@ use std::rc::Rc;
 
 pub use steps::serve_apply_schema;
 
-/// The RPC by which the leader has instances apply a schema change.
+/// The RPC by which the leader tells instances to apply a schema change.
 pub const SCHEMA_DOOR: &str = "picodata.peer.apply_schema";
 
-/// Silence grows without an event, so the governor looks again after this; sooner while a lease is waited for.
+/// The replanning interval, needed because timeouts raise no event. It is shorter while waiting for a lease to expire.
 const LOOK_MS: u64 = 50;
 const LOOK_SOON_MS: u64 = 5;
-/// How often a majority is asked to confirm that this leader still leads, on which leases depend.
+/// How often the leader confirms its leadership with a majority. Leases depend on these rounds.
 const ROUND_MS: u64 = 50;
-/// How long the majority may take to do so.
+/// The timeout of one such round.
 const ROUND_TIMEOUT_MS: u64 = 500;
-/// How often masters are asked for the sizes of their buckets; sooner while some are not known.
+/// How often masters are queried for the sizes of their buckets; more often while some are unknown.
 const SURVEY_S: f64 = 1.0;
 const SURVEY_SOON_S: f64 = 0.2;
 const NS_IN_MS: u64 = 1_000_000;
@@ -57,7 +57,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// The catalog changed.
+/// Wakes the governor after a catalog change.
 pub fn on_change() {
     WAKEUP.with_borrow(|slot| {
         if let Some(wakeup) = slot {
@@ -93,14 +93,14 @@ impl Term {
         is_over(self.node, self.number)
     }
 
-    /// Starts the fiber that has this leader confirmed again and again.
+    /// Starts the fiber that repeatedly confirms this instance's leadership.
     fn start_rounds(&self) -> Result<()> {
         let (node, number, leader) = (self.node, self.number, Rc::clone(&self.leader));
         let rounds = move || {
             while !is_over(node, number) && !fiber::is_cancelled() {
                 let began_ns = clock::since_boot_ns();
                 let is_confirmed = node.raft.catch_up(Deadline::after_ms(ROUND_TIMEOUT_MS)).is_ok();
-                // A leader of this very term at both ends led it all the while: no other leader was asked.
+                // If it led in this term both before and after, it led throughout, so no other leader served the read.
                 if is_confirmed && !is_over(node, number) {
                     leader.borrow_mut().confirmed(began_ns);
                 }
@@ -121,17 +121,17 @@ impl Term {
     }
 
     fn govern(mut self) {
-        log::info!("governor: leads in term {}", self.number);
+        log::info!("governor: active in term {}", self.number);
         failpoint::reach("governor.in_office");
-        // What was committed before this term must be known before anything is planned.
+        // All entries committed before this term must be applied before planning.
         if self.node.raft.catch_up(Deadline::after_ms(10_000)).is_err() {
             return;
         }
         if let Err(error) = self.start_rounds() {
-            log::error!("governor: no leases can be granted: {error}");
+            log::error!("governor: cannot grant leases: {error}");
         }
         if let Err(error) = self.start_surveys() {
-            log::error!("governor: nothing can be balanced: {error}");
+            log::error!("governor: cannot collect bucket sizes for balancing: {error}");
         }
         while !self.is_over() && !fiber::is_cancelled() {
             self.watch_instances();
@@ -149,7 +149,7 @@ impl Term {
             self.wakeup.wait(Deadline::after_ms(if is_waiting { LOOK_SOON_MS } else { LOOK_MS }));
         }
         self.observers.values().for_each(|observer| observer.stop());
-        log::info!("governor: leads no more");
+        log::info!("governor: this instance is no longer the leader");
     }
 
     /// Observes the instances that are in the catalog, and no others.
@@ -178,19 +178,19 @@ impl Term {
                 Ok(observer) => {
                     self.observers.insert(name.clone(), observer);
                 }
-                Err(error) => log::warn!("governor: {name} can not be observed: {error}"),
+                Err(error) => log::warn!("governor: {name} cannot be observed: {error}"),
             }
         }
     }
 
-    /// Lets all instances know which of them do not have all of the cluster's log.
+    /// Stores the list of instances that lag behind the Raft log, which is sent with the next report requests.
     fn tell_who_is_behind(&self, state: &State, commit: u64, now_s: f64) {
         let builds: BTreeSet<Option<Build>> = self.observers.values().map(|observer| observer.build()).collect();
         let usual = Lag::none(self.node.facts.inspection.borrow().clone());
         let lag = |(name, observer): (&InstanceName, &Rc<Observer>)| {
             let mut lag = observer.lag(commit, now_s);
             lag.build = observer.build().filter(|_| builds.len() > 1);
-            // A newcomer may need long for its first entry.
+            // A joining instance may take long to apply its first entry.
             if state.topology.instances.get(name).is_none_or(|instance| !instance.is_online()) {
                 lag.error = None;
             }
@@ -214,7 +214,7 @@ impl Term {
         action
     }
 
-    /// Carries a step out on a fiber of its own, so that a slow one does not hold up others.
+    /// Runs a step on its own fiber, so that a slow step does not delay others.
     fn carry_out(&self, action: governor::Action) {
         let key = action.step.key();
         let (node, leader, wakeup) = (self.node, Rc::clone(&self.leader), Rc::clone(&self.wakeup));
@@ -225,7 +225,7 @@ impl Term {
             let result = steps::carry_out(node, &action.step);
             failpoint::reach("governor.step_done");
             if let Err(error) = &result {
-                // What was planned on is past: the next plan looks again.
+                // A conflict only means that the plan was stale: the next plan uses the new state.
                 let level = if error.code == Code::Conflict { log::Level::Info } else { log::Level::Warn };
                 log::log!(level, "governor: {}: {key}: {error}", action.rule);
             }
@@ -249,7 +249,7 @@ fn raft_of(node: &Node) -> Raft {
     }
 }
 
-/// Whether this instance does not lead Raft in this term any more.
+/// Whether this instance is no longer the Raft leader of this term.
 fn is_over(node: &Node, term: u64) -> bool {
     let status = node.raft.status();
     !node.raft.is_leader() || status.term != term

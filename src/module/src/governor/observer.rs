@@ -1,4 +1,4 @@
-//! One instance under observation: a fiber asks it for its report while this instance leads.
+//! The leader's observer of one instance: a fiber that polls the instance for its report.
 
 use crate::governor::report::{self, PING_MS, Report};
 use crate::host::fiber::FiberHandle;
@@ -16,20 +16,20 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
-/// An answer may take this much longer than a ping.
+/// A response may take this much longer than `PING_MS`.
 const GRACE_MS: u64 = 400;
-/// How soon an instance that could not be reached is asked again.
+/// The pause before an unreachable instance is polled again.
 const RETRY_MS: u64 = 50;
 
-/// How long a machine may take to say that no process listens.
+/// The timeout of a probe that checks whether connections are refused.
 const PROBE_MS: u64 = 200;
 
-/// A process that ends closes all that it had open within this time.
+/// An exiting process closes all its connections within this time.
 const CLOSING_MS: u64 = 20;
-/// What was heard of an instance is old after this time.
+/// An instance counts as silent after this time without a report.
 const SILENT_MS: u64 = 500;
 
-/// How long leases are, in milliseconds.
+/// Returns the lease duration in milliseconds.
 pub fn lease_ms(node: &Node) -> u64 {
     node.state().settings.count(Setting::LeaseMs) as u64
 }
@@ -37,11 +37,11 @@ pub fn lease_ms(node: &Node) -> u64 {
 pub struct Observer {
     name: InstanceName,
     pub address: String,
-    /// The leader's notes of all instances.
+    /// The leader's state for all instances.
     leader: Rc<RefCell<Leader>>,
-    /// The last report, which goes with the next question: an answer that would repeat it waits for news.
+    /// The last report. It is sent with the next request, and the instance delays an identical response.
     report: RefCell<Option<Report>>,
-    /// How the instance follows the cluster's log.
+    /// The instance's last reported progress in the Raft log.
     following: RefCell<Option<Heard>>,
     fiber: RefCell<Option<FiberHandle>>,
     /// Whether a process listened at the address at the last probe.
@@ -49,7 +49,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// `wakeup` fires when there is something to plan on.
+    /// Starts the fiber. It fires `wakeup` when the governor should plan again.
     pub fn start(
         node: &'static Node,
         name: &InstanceName,
@@ -67,15 +67,15 @@ impl Observer {
             was_listening: Cell::new(false),
         });
         let is_me = *name == node.me.name;
-        let theirs = Rc::clone(&observer);
+        let this = Rc::clone(&observer);
         let handle = fiber::spawn("pico_observer", move || {
             while !fiber::is_cancelled() {
-                let asked = if is_me { theirs.look(node) } else { theirs.ask(node) };
-                match asked {
+                let polled = if is_me { this.look(node) } else { this.ask(node) };
+                match polled {
                     Ok(true) => wakeup.notify_all(),
                     Ok(false) => {}
                     Err(_) => {
-                        if theirs.probe(node, is_me) {
+                        if this.probe(node, is_me) {
                             wakeup.notify_all();
                         }
                         fiber::sleep(RETRY_MS as f64 / 1e3);
@@ -97,22 +97,22 @@ impl Observer {
         self.fiber.borrow().as_ref().is_some_and(FiberHandle::is_running)
     }
 
-    /// Looks at this instance itself. Returns whether there is news.
+    /// Takes this instance's own report. Returns whether it has changed.
     fn look(&self, node: &Node) -> Result<bool> {
         let (report, progress) = (report::report(node)?, progress::progress(node));
-        let is_news = self.heard(node, report, Some(progress), None);
-        // Nothing travels: the round itself is the stamp.
+        let has_changed = self.heard(node, report, Some(progress), None);
+        // No request is sent: the last leadership confirmation is the lease's timestamp.
         let stamp_ns = if self.has_lease(node) { self.leader.borrow().confirmed_at() } else { 0 };
         if lease::renew(stamp_ns, lease_ms(node)) {
             router::retry();
         }
-        if !is_news {
+        if !has_changed {
             node.facts.changed.wait(Deadline::after_ms(PING_MS));
         }
-        Ok(is_news)
+        Ok(has_changed)
     }
 
-    /// Asks another instance. Returns whether there is news.
+    /// Requests another instance's report. Returns whether it has changed.
     fn ask(&self, node: &Node) -> Result<bool> {
         // An instance that rejoins without its data keeps its observer, and has another UUID.
         let uuid = node.state().topology.instance(&self.name)?.uuid.clone();
@@ -127,20 +127,20 @@ impl Observer {
         let count = reader.array_len()?;
         let report: Report = decode(reader.bin()?)?;
         let stamp_ns = reader.uint()?;
-        // Older builds do not tell.
+        // Older builds do not send their progress.
         let progress = if count > 2 { Some(decode(reader.bin()?)?) } else { None };
         node.pool.peer(&self.address)?.watch_end();
         Ok(self.heard(node, report, progress, Some(stamp_ns)))
     }
 
-    /// Whether the instance may have a lease: one that is offline is not waited for by who changes rights, so it must
-    /// not judge by what it knows.
+    /// Whether the instance may get a lease. Changes of privileges do not wait for offline instances, so those must not
+    /// authorize requests against their own catalog.
     fn has_lease(&self, node: &Node) -> bool {
         let state = node.state();
         state.topology.instances.get(&self.name).is_none_or(|record| record.state != InstanceState::Offline)
     }
 
-    /// After a failure: whether the instance is there at all. Returns whether no process listens at its address.
+    /// Probes the instance after a failed request. Returns true if no process listens at its address.
     fn probe(&self, node: &Node, is_me: bool) -> bool {
         let is_gone = !is_me && Socket::is_refused(&self.address, Deadline::after_ms(PROBE_MS));
         let has_ended =
@@ -149,7 +149,7 @@ impl Observer {
         if fiber::is_cancelled() {
             return false;
         }
-        // A process that starts there without data has to hear of the cluster before it founds another.
+        // A process that starts there without data must learn of the cluster before it founds another.
         let was_listening = self.was_listening.replace(!is_gone);
         if !is_gone
             && !is_me
@@ -162,9 +162,9 @@ impl Observer {
         is_gone
     }
 
-    /// Returns whether the report is news.
+    /// Records a report and returns whether it has changed.
     fn heard(&self, node: &Node, report: Report, progress: Option<Progress>, stamp_ns: Option<u64>) -> bool {
-        // Another observer may be at work under this name.
+        // This observer was stopped, and another may be running for the same name.
         if fiber::is_cancelled() {
             return false;
         }
@@ -183,19 +183,18 @@ impl Observer {
         self.leader.borrow_mut().heard(&self.name, observed, stamp_ns, &state.topology, now_ns)
     }
 
-    /// The instance told how it follows the cluster's log.
+    /// Records the instance's progress in the Raft log.
     fn follows(&self, node: &Node, progress: Progress) {
         let mut following = self.following.borrow_mut();
         *following = Some(Heard::next(following.as_ref(), progress, node.raft.status().commit, clock::now_s()));
     }
 
-    /// What runs there; None before it was heard, and of builds that do not say it.
+    /// Returns the instance's build; None before its first report, or if it does not report one.
     pub fn build(&self) -> Option<Build> {
         self.following.borrow().as_ref().and_then(|heard| heard.build().cloned())
     }
 
-    /// How the instance stands in a log of `commit` entries. None when older versions run there, and before it was
-    /// heard.
+    /// Returns the instance's lag behind `commit`. It is unknown before the first report, and for older builds.
     pub fn lag(&self, commit: u64, now_s: f64) -> Lag {
         let is_silent = self.leader.borrow().silent_ms(&self.name, clock::since_boot_ns()) >= SILENT_MS;
         self.following.borrow().as_ref().map_or_else(Lag::default, |heard| heard.lag(commit, now_s, is_silent))

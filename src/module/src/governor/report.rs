@@ -1,7 +1,7 @@
-//! What this instance tells the governor about itself: `picodata.peer.report`.
+//! This instance's report to the governor: `picodata.peer.report`.
 //!
-//! The leader asks again and again; an answer that would repeat the last one waits until something changes or the time
-//! of a ping is over, so that news travel at once and silence means that this thread is stuck.
+//! The leader long-polls for it. A response that would repeat the last one is delayed until something changes or
+//! `PING_MS` passes. So changes reach the leader at once, and silence means that the tx thread is stuck.
 
 use crate::host::setup;
 use crate::host::{Call, Deadline, clock};
@@ -23,23 +23,23 @@ use wire::message::{decode, encode};
 
 pub const DOOR: &str = "picodata.peer.report";
 
-/// The longest that an answer waits for news.
+/// The longest time for which a response waits for a change.
 pub const PING_MS: u64 = 100;
-/// A replica without memory tries again each second, and looks well during the attempt.
+/// How long a replica counts as out of memory. It retries each second, and looks healthy during the attempt.
 const LACK_MS: u64 = 2_000;
 
-/// The governor's `Observed`, as it travels.
+/// The wire form of the governor's `Observed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub incarnation: u64,
-    /// The version of this instance's part in the cluster that the rest is about.
+    /// The version of the catalog records about this instance that the other fields refer to.
     pub seen: u64,
     pub ready: bool,
     pub stray: bool,
     /// The members that this instance follows, by address, and the master term that this is for.
     pub follows: Option<(u64, BTreeSet<String>)>,
     pub schema: Option<(SchemaId, Option<String>)>,
-    /// The term that this instance was fenced for, and the rows that are here.
+    /// The term that this instance was fenced for, and the rows that it has.
     pub fenced: Option<(u64, Kept)>,
     pub stuck: BTreeSet<InstanceName>,
     /// The term, and the versions of the members' records.
@@ -63,15 +63,15 @@ impl From<Report> for Observed {
     }
 }
 
-/// The catalog changed: what concerns this instance is news, for its reports are about it from now on.
+/// Updates the incarnation and the catalog version that reports refer to, after a catalog change.
 pub fn on_change(node: &Node, state: &State) {
     let record = state.topology.instances.get(&node.me.name);
-    // A request of an earlier attempt to join, long on its way, has counted this incarnation once more: there is no
-    // other.
+    // A delayed request from an earlier attempt to join may have incremented the incarnation. No other process exists,
+    // so this one adopts the new number.
     let counted = record.filter(|record| record.uuid == node.me.uuid).map_or(0, |record| record.incarnation);
     let is_counted = node.facts.incarnation.get() > 0;
     if is_counted && counted > 0 && node.facts.incarnation.replace(counted) != counted {
-        log::warn!("the cluster has counted this start of the process again, as number {counted}");
+        log::warn!("the cluster has registered this process again, as incarnation {counted}");
         node.facts.changed.notify_all();
     }
     let seen = record.map_or(0, |record| state.topology.part_version(record));
@@ -85,11 +85,11 @@ pub fn on_change(node: &Node, state: &State) {
 struct Link {
     /// Whether this instance follows the member.
     upstream: bool,
-    /// The rows that the member has, if it follows this instance.
+    /// The member's vector clock, if it follows this instance.
     downstream: Option<Vclock>,
-    /// The error that ended following the member for good.
+    /// The error that permanently stopped replication from the member.
     failure: Option<String>,
-    /// Whether the member's next row found no memory here.
+    /// Whether applying the member's next row failed for lack of memory.
     lacks_memory: bool,
 }
 
@@ -99,7 +99,7 @@ fn links() -> Result<BTreeMap<String, Link>> {
     rmp_serde::from_slice(&bytes).map_err(|e| Error::new(Code::Internal, format!("box.info.replication: {e}")))
 }
 
-/// The report as of now.
+/// Builds this instance's current report.
 pub fn report(node: &Node) -> Result<Report> {
     let facts = &node.facts;
     let state = node.state();
@@ -115,7 +115,7 @@ pub fn report(node: &Node) -> Result<Report> {
             let clock = links.get(&member.uuid)?.downstream.clone()?;
             Some(Follower { name: member.name.clone(), version: member.version, clock })
         };
-        // The relay to a member that was stopped looks well for a while; the catalog knows better.
+        // The relay to a stopped member looks healthy for a while, so check the catalog too.
         let online = topology.members(&replicaset.name).filter(|member| member.is_online());
         let followers: Vec<_> = online.filter_map(follower).collect();
         let in_step = acks::promise(&state, &followers)?;
@@ -133,12 +133,12 @@ pub fn report(node: &Node) -> Result<Report> {
             facts.lacks_memory_until.set(Deadline::after_ms(LACK_MS));
         }
         history::saw_own_rows(acks::written());
-        let stands = link.is_some_and(|link| link.upstream);
+        let is_following = link.is_some_and(|link| link.upstream);
         let term = replicaset.map(|replicaset| replicaset.master_term);
         let is_configured = facts.follows.borrow().as_ref().map(|(term, _)| *term) == term;
-        let is_misled = is_configured && links.values().any(|other| other.upstream);
-        let misled = is_misled.then_some("it follows another member than the master");
-        history::saw_link(stands, link.and_then(|link| link.failure.as_deref()).or(misled));
+        let has_wrong_upstream = is_configured && links.values().any(|other| other.upstream);
+        let wrong_upstream = has_wrong_upstream.then_some("it follows another member than the master");
+        history::saw_link(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !stray;
     facts.was_ready.set(facts.was_ready.get() || ready);
@@ -159,9 +159,9 @@ pub fn report(node: &Node) -> Result<Report> {
     })
 }
 
-/// The arguments of the RPC: the last report that the leader has, the stamp that it sends back for a lease of
-/// `lease_ms`, which instances are behind, and the bulletin. Here as in the answer older instances read no further than the stamp and
-/// the lease.
+/// Encodes the RPC's arguments: the leader's last known report, the timestamp that it echoes to grant a lease of
+/// `lease_ms`, the lagging instances, and the placement report. Older builds ignore everything after the lease here,
+/// and after the timestamp in the response.
 pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8> {
     let mut args = Vec::with_capacity(known.len() + behind.len() + 32);
     write_array_len(&mut args, 5);
@@ -173,7 +173,7 @@ pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8
     args
 }
 
-/// The next leader has to know whether the present one's process has ended.
+/// Watches for the exit of the leader's process, which the next leader needs to know about.
 fn watch_leader(node: &Node) {
     let leader = node.raft.leader().filter(|leader| *leader != node.me.raft_id);
     let address = leader.and_then(|leader| node.address_of(leader).ok());
@@ -182,8 +182,8 @@ fn watch_leader(node: &Node) {
     }
 }
 
-/// The handler: returns the report that is true now, a stamp, and how this instance follows the cluster's log. That is
-/// no news: it travels with what is.
+/// The handler: returns the current report, a timestamp, and this instance's progress in the Raft log. A change of
+/// progress alone does not end the wait.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());

@@ -1,7 +1,7 @@
-//! The governor's steps carried out: proposals here, requests to instances by RPC.
+//! Executes the governor's steps: local proposals, and RPCs to instances.
 //!
-//! A handler does its work and leaves the result in the instance's facts, from where it reaches the leader with the
-//! next report. Every RPC may be made twice.
+//! A handler leaves its result in the instance's `LocalStatus`, and the next report takes it to the leader. All these
+//! RPCs are idempotent.
 
 use super::SCHEMA_DOOR;
 use crate::host::{Call, Deadline, Parked, failpoint};
@@ -17,15 +17,15 @@ use std::time::Duration;
 
 /// How long one step may take; the governor plans again in any case.
 const STEP_TIMEOUT_MS: u64 = 5_000;
-/// How long a voter may take to take the leadership over; Raft gives the attempt up by itself about then.
+/// The timeout of a leadership transfer; Raft abandons the attempt at about the same time.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     match step {
-        // Not through the next leader, when this one is none any more: that plans by itself, on what it sees.
+        // Never forward to a new leader: it makes its own plan from its own observations.
         Step::Propose(entry) => match propose::propose_here(node, entry.to_bytes()?, deadline) {
-            // Another change was first; the next plan sees it.
+            // Another change came first; the next plan will see it.
             Err(error) if error.code == Code::Conflict => Ok(()),
             other => other.map(drop),
         },
@@ -35,7 +35,7 @@ pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
         }
         Step::TransferLeadership { to } => {
             node.raft.transfer_leader(*to);
-            // Until it is over: what is done without waiting would be planned again before anything is sent.
+            // Wait for the transfer, or the step would be planned again before any message is sent.
             let until = deadline.min(Deadline::after(TRANSFER_TIMEOUT));
             while node.raft.is_leader() && node.raft.changed.wait(until) == Parked::Woken {}
             Ok(())
@@ -57,11 +57,11 @@ pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
     }
 }
 
-/// Asks instances side by side; the first failure counts.
+/// Calls an RPC on several instances concurrently and returns the first error.
 fn ask_all(
     node: &'static Node,
     names: &BTreeSet<InstanceName>,
-    door: &'static str,
+    rpc: &'static str,
     args: &[u8],
     deadline: Deadline,
 ) -> Result<()> {
@@ -69,7 +69,7 @@ fn ask_all(
         .iter()
         .map(|name| {
             let (name, args) = (name.clone(), args.to_vec());
-            let task = move || node.ask(&name, door, &args, deadline);
+            let task = move || node.ask(&name, rpc, &args, deadline);
             Box::new(task) as crate::host::side_by_side::Task<Result<()>>
         })
         .collect();
@@ -77,8 +77,8 @@ fn ask_all(
     crate::host::side_by_side::run("pico_ask", fibers_max, tasks)?.into_iter().collect()
 }
 
-/// `picodata.peer.apply_schema(id[, version])`: a master does what the pending change asks for, a replica waits to see
-/// it. The leader takes this instance for what it is at that version of the catalog.
+/// `picodata.peer.apply_schema(id[, version])`: a master applies the pending change, and a replica waits for it to
+/// arrive. `version` is the catalog version at which the leader decided which of the two this instance is.
 pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     let node = super::node()?;
     let mut reader = Reader::new(call.args());
@@ -99,7 +99,7 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     }
     let outcome = match build(node, &pending, deadline) {
         Ok(()) => None,
-        // Not a refusal: the leader asks again.
+        // A transient error does not reject the change: the leader retries.
         Err(error) if error.code.is_retryable() => return Err(error),
         Err(error) => Some(error.to_string()),
     };

@@ -1,5 +1,5 @@
-//! The audit file: JSON lines that say who did what, written by a thread of their own. Nothing waits for it. Lines for
-//! which there is no room, or that can not be written, are counted, and the next one says how many there were.
+//! The audit file: JSON lines that record who did what. A dedicated thread writes them, so requests never wait for it.
+//! Lines that do not fit in the queue or cannot be written are dropped, and the next line reports their number.
 
 use super::{fiber, session, setup};
 use model::msgpack::Reader;
@@ -19,39 +19,39 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, park_timeout};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Lines that wait to be written, and their bytes.
+/// Limits on the queue of unwritten lines.
 const LINES_MAX: usize = 10_000;
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// Clients that are remembered, so that Lua is not asked for them at each line.
+/// The size of the client cache, which saves a call into Lua for each line.
 const CONNECTED_MAX: usize = 10_000;
-/// How much is written at once.
+/// The target size of one write.
 const WRITE_BYTES: usize = 256 << 10;
-/// Lines gather for so long after a write: waking the thread for each of them costs more than making it.
+/// Lines accumulate for this long after a write: waking the thread for each line costs more than formatting it.
 const GATHER: Duration = Duration::from_millis(5);
-/// How long the end of the process waits for those that are left.
+/// How long shutdown waits for the remaining lines to be written.
 const CLOSE: Duration = Duration::from_millis(200);
 
 struct Audit {
     lines: SyncSender<Line>,
-    /// Ends when the writer does.
+    /// Disconnects when the writer thread exits.
     writer: Receiver<()>,
-    /// Lines that there was no room for since the last one that there was.
+    /// The number of lines dropped since the last queued one.
     lost: u64,
 }
 
 static WAITING_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    /// Clients by their sessions and users.
+    /// Cached clients, by session and user.
     static CONNECTED: RefCell<HashMap<(u64, u32), Client>> = RefCell::default();
     static AUDIT: RefCell<Option<Audit>> = const { RefCell::new(None) };
-    /// Clients by the fibers that work for them.
+    /// The client on whose behalf each fiber works, by fiber id.
     static FOR_CLIENTS: RefCell<BTreeMap<usize, Client>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Opens the file, readable for its owner only, and begins to write. A named pipe is opened when somebody reads it.
+/// Opens the file, readable by its owner only, and starts the writer. A named pipe is opened once it has a reader.
 ///
-/// Errors: `Config` when the file can not be opened.
+/// Errors: `Config` when the file cannot be opened.
 pub fn open(path: &Path, instance: &str) -> Result<()> {
     let is_pipe = path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
     let file = if is_pipe { None } else { Some(append_to(path).map_err(|error| failed(path, &error))?) };
@@ -72,17 +72,17 @@ fn append_to(path: &Path) -> std::io::Result<File> {
 }
 
 fn failed(path: &Path, error: &std::io::Error) -> Error {
-    let message = format!("picodata.start: the audit file {} can not be opened: {error}", path.display());
+    let message = format!("picodata.start: the audit file {} cannot be opened: {error}", path.display());
     Error::new(Code::Config, message).with_hint("audit takes the name of a file or of a named pipe")
 }
 
-/// What happened, as the writer gets it.
+/// An event in the writer's queue.
 struct Line {
     at: SystemTime,
-    /// JSON of its fields, each behind a comma.
+    /// Its fields as JSON, each preceded by a comma.
     fields: Vec<u8>,
     statement: Option<Statement>,
-    /// Lines before it that there was no room for.
+    /// The number of lines dropped before this one.
     lost: u64,
 }
 
@@ -97,7 +97,7 @@ impl Line {
         self.fields.capacity() + self.statement.as_ref().map_or(0, |statement| statement.text.len())
     }
 
-    /// Appends the line, which also counts `lost` earlier ones.
+    /// Appends the line as JSON, adding `lost` to its count of dropped lines.
     fn append_to(self, text: &mut Vec<u8>, instance: &str, lost: u64) {
         let since_epoch = self.at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = format_timestamp(i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX), true);
@@ -117,15 +117,15 @@ impl Line {
 
 fn append_field(text: &mut Vec<u8>, key: &'static str, value: impl Serialize) {
     [",\"", key, "\":"].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
-    // Texts and numbers always go into memory.
+    // Serializing strings and numbers into memory cannot fail.
     let _ = serde_json::to_writer(text, &value);
 }
 
-/// On the thread that writes: until the sender is gone. Lines that wait are written together.
+/// The writer thread: writes queued lines in batches until the sender is dropped.
 fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiver<Line>) {
     let mut lost = 0;
     while let Ok(first) = lines.recv() {
-        // What was written in part ends here.
+        // Terminate a line that a failed write may have left incomplete.
         let mut text = if lost > 0 { vec![b'\n'] } else { Vec::new() };
         let mut count = lost + first.lost + 1;
         first.append_to(&mut text, instance, lost);
@@ -140,7 +140,7 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
         }
         match file.as_mut().map(|file| file.write_all(&text)) {
             Some(Ok(())) => lost = 0,
-            // A pipe that nobody reads any more is opened again.
+            // Reopen on the next write: a pipe may have lost its reader.
             _ => (file, lost) = (None, count),
         }
         if text.len() < WRITE_BYTES {
@@ -149,18 +149,18 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
     }
 }
 
-/// Writes a line: what happened, and more about it.
-pub fn note(event: &'static str, about: &[(&'static str, Value)]) {
-    send(event, None, about, None);
+/// Records an event with additional fields.
+pub fn note(event: &'static str, details: &[(&'static str, Value)]) {
+    send(event, None, details, None);
 }
 
-fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Value)], statement: Option<Statement>) {
+fn send(event: &'static str, client: Option<&Client>, details: &[(&'static str, Value)], statement: Option<Statement>) {
     AUDIT.with_borrow_mut(|audit| {
         let Some(audit) = audit else { return };
         let mut fields = Vec::with_capacity(192);
         append_field(&mut fields, "event", event);
         fields.extend_from_slice(client.map_or(&[], |client| &client.0));
-        about
+        details
             .iter()
             .filter(|(_, value)| !value.is_null())
             .for_each(|(key, value)| append_field(&mut fields, key, value));
@@ -176,12 +176,12 @@ fn send(event: &'static str, client: Option<&Client>, about: &[(&'static str, Va
     });
 }
 
-/// Who is connected: the user and the address, as fields of a line.
+/// A client's user name and address, encoded as JSON fields of an audit line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client(Arc<[u8]>);
 
 impl Client {
-    /// The client as it is sent to an instance that works for it.
+    /// The encoded form that is sent to an instance that works on the client's behalf.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -198,7 +198,7 @@ impl Client {
     }
 }
 
-/// The client that the running fiber works for, while there is an audit; None for this instance's own fibers.
+/// Returns the client that the running fiber works for; None for internal fibers, or when auditing is off.
 pub fn client() -> Option<Client> {
     if !is_open() {
         return None;
@@ -207,7 +207,7 @@ pub fn client() -> Option<Client> {
     let (session, user) = (session::id(), session::user());
     let known = known.or_else(|| CONNECTED.with_borrow(|clients| clients.get(&(session, user)).cloned()));
     known.or_else(|| {
-        // Without an answer there is nobody to name.
+        // If the lookup fails, the client is unknown.
         let answer = setup::call("client", &[0x90]).ok()?;
         let mut reader = Reader::new(&answer);
         let has_client = reader.array_len().ok()? == 2;
@@ -218,7 +218,7 @@ pub fn client() -> Option<Client> {
         }
         let client = Client(fields.into());
         CONNECTED.with_borrow_mut(|clients| {
-            // Those that have left are forgotten with all others: nobody tells of them.
+            // Disconnects are not reported, so the whole cache is cleared when it is full.
             if clients.len() >= CONNECTED_MAX {
                 clients.clear();
             }
@@ -228,15 +228,15 @@ pub fn client() -> Option<Client> {
     })
 }
 
-/// Users may have other names from now on.
+/// Clears the client cache, because users may have been renamed.
 pub fn forget_names() {
     CONNECTED.with_borrow_mut(HashMap::clear);
 }
 
-/// Runs `f` on a fiber that works for a client without being its connection's.
+/// Runs `f` on behalf of a client, on a fiber other than that of the client's connection.
 pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
     let Some(client) = client else { return f() };
-    /// Ends with a panic too: another fiber may have the same number later.
+    /// Restores the previous client, also after a panic: another fiber may get the same id later.
     struct Working(usize, Option<Client>);
     impl Drop for Working {
         fn drop(&mut self) {
@@ -250,17 +250,17 @@ pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
     f()
 }
 
-/// Writes a line about what a client asked for. Does nothing for this instance's own fibers.
-pub fn note_of_client(event: &'static str, about: &[(&'static str, Value)]) {
+/// Records an event with the current client's user and address. Does nothing on internal fibers.
+pub fn note_of_client(event: &'static str, details: &[(&'static str, Value)]) {
     if let Some(client) = client() {
-        send(event, Some(&client), about, None);
+        send(event, Some(&client), details, None);
     }
 }
 
-/// The same for a statement in SQL.
-pub fn note_statement(about: &[(&'static str, Value)], statement: Statement) {
+/// Like `record_for_client`, for an SQL statement.
+pub fn note_statement(details: &[(&'static str, Value)], statement: Statement) {
     if let Some(client) = client() {
-        send("statement", Some(&client), about, Some(statement));
+        send("statement", Some(&client), details, Some(statement));
     }
 }
 
@@ -268,7 +268,7 @@ pub fn is_open() -> bool {
     AUDIT.with_borrow(Option::is_some)
 }
 
-/// Writes what is left, as far as that takes no time.
+/// Flushes the remaining lines, waiting at most `CLOSE_TIMEOUT`.
 pub fn close() {
     let Some(Audit { lines, writer, .. }) = AUDIT.take() else { return };
     drop(lines);

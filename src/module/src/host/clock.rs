@@ -1,11 +1,11 @@
-//! Points in time on the monotonic clock, as the event loop sees it: reading it costs a few nanoseconds, and it stands
-//! still while one fiber runs without yielding.
+//! Clocks and deadlines. Deadlines use the event loop's cached monotonic time: reading it costs a few nanoseconds, and
+//! it does not advance while a fiber runs without yielding.
 
 use std::time::{Duration, Instant};
 use tarantool::ffi::tarantool::{clock_monotonic64, fiber_clock};
 
-/// A point in time by which something has to be over, in seconds of the monotonic clock. `Deadline::NEVER` is later
-/// than all others.
+/// The time by which something must finish, in seconds of the monotonic clock. `Deadline::NEVER` is later than all
+/// others.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Deadline(f64);
 
@@ -25,13 +25,13 @@ impl Deadline {
         Deadline::after(instant.saturating_duration_since(Instant::now()))
     }
 
-    /// The point in time as worker threads write it. `NEVER` becomes a day from now.
+    /// Converts to an `Instant`, for worker threads. `NEVER` becomes a day from now.
     pub fn instant(self) -> Instant {
         const DAY_S: f64 = 86_400.0;
         Instant::now() + Duration::from_secs_f64(self.left_s().min(DAY_S))
     }
 
-    /// Seconds until then; 0 when it has passed.
+    /// Seconds until the deadline; 0 when it has passed.
     pub fn left_s(self) -> f64 {
         (self.0 - now_s()).max(0.0)
     }
@@ -55,11 +55,10 @@ pub fn now_s() -> f64 {
     unsafe { fiber_clock() }
 }
 
-/// Nanoseconds since the machine was started, those included in which it was suspended, as the other clocks here do not
-/// count them. On any thread.
+/// Nanoseconds since boot. Unlike the other monotonic clocks, it includes time spent suspended. Works on any thread.
 pub fn since_boot_ns() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: writes to a structure on this stack; the clock is there on every Linux.
+    // SAFETY: writes to a structure on this stack; every Linux has this clock.
     unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
@@ -70,7 +69,7 @@ pub fn precise_ns() -> u64 {
     unsafe { clock_monotonic64() }
 }
 
-/// Microseconds since 1970, by a clock that can be set.
+/// Microseconds since 1970 on the wall clock, which can jump.
 pub fn wall_us() -> i64 {
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)

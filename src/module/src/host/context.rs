@@ -1,5 +1,5 @@
-//! The call or task that a fiber runs a role's code for. Fibers that this code starts do not inherit it: they may outlive
-//! the call and work for other users.
+//! The call or task for which a fiber is running a role's code. Fibers started by that code do not inherit the context:
+//! they may outlive the call and work for other users.
 
 use super::fiber;
 use model::RoleId;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
 pub struct Context {
-    /// The user who called the function. The function itself has the rights of `admin`.
+    /// The user who called the function. The function itself has the privileges of `admin`.
     pub caller: Option<RoleId>,
     /// The name and id of the task, for log lines.
     pub task: Option<String>,

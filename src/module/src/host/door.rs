@@ -1,8 +1,8 @@
-//! The functions that users and other instances call, over IPROTO and from Lua, by one name. Each is a `Door`.
+//! Endpoints: the named functions that users and other instances call, over IPROTO and from Lua.
 //!
-//! In comes a MessagePack array of arguments, out goes one MessagePack object or an error. IPROTO calls arrive through
-//! the trampolines of the crate `doors`, which ask `picodata_resolve_door` once for each name; Lua calls arrive through
-//! `lua::call`.
+//! An endpoint takes a MessagePack array of arguments and returns one MessagePack object or an error. IPROTO calls
+//! arrive through the trampolines in the crate `doors`, which resolve each name once with `picodata_resolve_door`; Lua
+//! calls arrive through `lua::call`.
 
 use super::audit;
 use super::drain::{self, Work};
@@ -17,32 +17,32 @@ use std::collections::HashMap;
 use std::ffi::{c_char, c_int};
 use tarantool::ffi::tarantool::{self as ffi, BoxFunctionCtx};
 
-/// What a function does. An `Ok` without a reply returns nil.
+/// The body of an endpoint. Returning `Ok` without a reply sends nil.
 pub type Handler = fn(&mut Call<'_>) -> Result<()>;
 
-/// Checks that the caller may call the function of this name; handlers check what their arguments name.
+/// Checks that the caller may call the named function. Handlers check access to the objects in their arguments.
 pub type Admission = fn(&str) -> Result<()>;
 
-/// Is told of each call of a function for users, with its name and arguments.
+/// A callback that receives the name and arguments of each call of a user-facing function.
 pub type Observer = fn(&'static str, &[u8]);
 
-/// A registered function. The first field is the binary interface to the crate `doors`; a `Door` lives as long as the
-/// process.
+/// A registered function. The first field is the binary interface to the crate `doors`. An `Endpoint` lives as long as
+/// the process.
 #[repr(C)]
 pub struct Door {
     enter: unsafe extern "C" fn(*const Door, *mut BoxFunctionCtx, *const c_char, *const c_char) -> c_int,
     handler: Cell<Handler>,
-    /// None for functions that only other instances call, whom Tarantool lets in.
+    /// None for RPCs between instances, where Tarantool's own access check is enough.
     admits: Option<Admission>,
     name: &'static str,
-    /// Only other instances call the function, whose requests may come in parts.
+    /// Whether only other instances call the function. Their requests may arrive in parts.
     is_for_peers: bool,
-    /// How an orderly stop treats its calls; None when it neither refuses them nor waits for them.
+    /// How a graceful shutdown treats its calls; None when it neither refuses them nor waits for them.
     work: Cell<Option<Work>>,
 }
 
 impl Door {
-    /// Runs the function for a caller in this process, which gets the reply's bytes.
+    /// Runs the function for a caller in this process and returns the encoded reply.
     pub fn run(&self, args: &[u8]) -> Result<Vec<u8>> {
         let handler = self.handler.get();
         guard::contain(|| {
@@ -57,17 +57,17 @@ impl Door {
 }
 
 impl Door {
-    /// Runs the handler for whom the function admits.
+    /// Checks access, then runs the handler.
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
         let _tracked = self.work.get().map(drain::admit).transpose()?;
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.admits) {
             observer(self.name, call.args);
         }
-        let besides = self.admits.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
-        let mut admissions = self.admits.into_iter().chain(besides);
+        let restriction = self.admits.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
+        let mut admissions = self.admits.into_iter().chain(restriction);
         let admitted = admissions.try_for_each(|admits| admits(self.name));
         admitted.and_then(|()| handler(call)).inspect_err(|error| {
-            // A refusal of another instance's call is noted there, with the user who asked.
+            // A denied RPC is audited on the calling instance, which knows the user.
             if error.code == Code::AccessDenied && !self.is_for_peers {
                 let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
                 audit::note_of_client("denied", &about);
@@ -77,10 +77,10 @@ impl Door {
 }
 
 const NIL: u8 = 0xc0;
-/// How the names begin of what only other instances call.
+/// The name prefix of the RPCs between instances.
 pub const PEERS: &str = "picodata.peer.";
-/// What a reply may have beside the frame around it: to another instance, which takes no longer frames, and to a
-/// client, because Tarantool sends none.
+/// The size limits of a reply without its frame: to another instance, which accepts no longer frames, and to a client,
+/// where the limit is Tarantool's.
 const REPLY_TO_PEER_BYTES_MAX: usize = wire::FRAME_BYTES_MAX - 1024;
 const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 
@@ -91,13 +91,13 @@ thread_local! {
     static PEER_ADMISSION: Cell<Option<Admission>> = const { Cell::new(None) };
 }
 
-/// Has `admits` checked before each call that another instance makes.
+/// Sets a check that runs before each RPC from another instance.
 pub fn admit_peers(admits: Admission) {
     PEER_ADMISSION.set(Some(admits));
 }
 
-/// Errors: `InvalidStatement` within a transaction that the caller began with Tarantool's own functions. A request would
-/// abort it by waiting, or fail, depending on where its rows are.
+/// Errors: `InvalidStatement` inside a transaction that the caller began with Tarantool's own functions. A request
+/// would either abort that transaction by yielding or fail, depending on where its rows are.
 pub fn check_no_transaction(function: &str) -> Result<()> {
     const LOCAL: [&str; 5] =
         ["picodata.bucket_id", "picodata.help", "picodata.options", "picodata.settings", "picodata.status"];
@@ -107,23 +107,23 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
     }
 }
 
-/// Has `admits` asked of every function for users in place of `check_no_transaction`, or no more.
+/// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
 pub fn restrict(admits: Option<Admission>) {
     RESTRICTION.set(admits);
 }
 
-/// Has calls for users observed, or no more.
+/// Sets or clears the observer of user-facing calls.
 pub fn observe(observer: Option<Observer>) {
     OBSERVER.set(observer);
 }
 
-/// Registers the function `name`, such as `picodata.peer.raft`, or gives a registered one another handler. Whoever
-/// Tarantool lets call it may do so.
+/// Registers the function `name`, such as `picodata.peer.raft`, or replaces its handler. Only Tarantool's own access
+/// check applies to it.
 pub fn register(name: &'static str, handler: Handler) {
     register_for(name, handler, None);
 }
 
-/// The same for a function that looks at who calls.
+/// Like `register`, with a check of the caller's privileges.
 pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admission>) {
     DOORS.with_borrow_mut(|doors| {
         let door = doors.entry(name).or_insert_with(|| {
@@ -141,7 +141,7 @@ pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admissi
     });
 }
 
-/// Sets how an orderly stop treats the calls of a registered function. Those for users are `Work::Client` at first.
+/// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `Work::Client`.
 pub fn set_work(name: &str, work: Work) {
     find(name).inspect(|door| door.work.set(Some(work)));
 }
@@ -150,14 +150,14 @@ pub fn find(name: &str) -> Option<&'static Door> {
     DOORS.with_borrow(|doors| doors.get(name).copied())
 }
 
-/// The names of all registered functions, in order.
+/// The names of all registered functions, sorted.
 pub fn names() -> Vec<&'static str> {
     let mut names: Vec<&'static str> = DOORS.with_borrow(|doors| doors.keys().copied().collect());
     names.sort_unstable();
     names
 }
 
-/// Whether users call the function, over IPROTO too.
+/// Whether users may call the function over IPROTO.
 pub fn is_for_users(name: &str) -> bool {
     !name.starts_with(PEERS) && name != "picodata.start"
 }
@@ -176,7 +176,7 @@ pub fn not_open(name: &str) -> Error {
 pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *const Door {
     let mut found = std::ptr::null();
     let _ = guard::contain(|| {
-        // SAFETY: by the caller's promise.
+        // SAFETY: guaranteed by the caller.
         let name = unsafe { std::slice::from_raw_parts(name, len) };
         if let Some(door) = std::str::from_utf8(name).ok().and_then(find) {
             found = door;
@@ -193,7 +193,7 @@ unsafe extern "C" fn enter_from_iproto(
     args_end: *const c_char,
 ) -> c_int {
     guard::guard(|| {
-        // SAFETY: a `Door` is never freed; Tarantool passes the two ends of one byte string.
+        // SAFETY: an `Endpoint` is never freed; Tarantool passes the two ends of one byte string.
         let (door, args) = unsafe {
             let len = args_end.offset_from_unsigned(args);
             (&*door, std::slice::from_raw_parts(args.cast::<u8>(), len))
@@ -209,10 +209,10 @@ unsafe extern "C" fn enter_from_iproto(
             Arrived::Part => &[],
             Arrived::Last(whole) => whole,
         };
-        // To judge a user may take a wait, which ends the bytes that Tarantool gave.
-        let is_judged = door.admits.is_some() && session::is_of_cluster(session::user());
-        let kept = if is_judged { args.to_vec() } else { Vec::new() };
-        let args = if is_judged { &kept } else { args };
+        // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
+        let needs_authorization = door.admits.is_some() && session::is_of_cluster(session::user());
+        let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
+        let args = if needs_authorization { &kept } else { args };
         let mut call = Call { args, name: door.name, replied: false, sink: Sink::Iproto(ctx) };
         if matches!(arrived, Arrived::Part) {
             return call.reply(&[NIL]);
@@ -241,18 +241,18 @@ impl Call<'_> {
         self.name
     }
 
-    /// The arguments, one MessagePack array. **Valid until the fiber yields**: a handler that waits takes a `copy`
-    /// before.
+    /// The arguments, one MessagePack array. **Valid only until the fiber yields**: a handler that yields must call
+    /// `copy_args` first.
     pub fn args(&self) -> &[u8] {
         self.args
     }
 
-    /// The arguments to keep.
+    /// Returns a copy of the arguments that stays valid across yields.
     pub fn copy(&self) -> Vec<u8> {
         self.args.to_vec()
     }
 
-    /// Runs a handler on a copy of the arguments, which outlasts its waits.
+    /// Runs a handler on the given copy of the arguments, which stays valid across yields.
     pub fn with_args(&mut self, args: &[u8], handler: impl FnOnce(&mut Call<'_>) -> Result<()>) -> Result<()> {
         let sink = std::mem::replace(&mut self.sink, Sink::Bytes(Vec::new()));
         let mut inner = Call { args, name: self.name, replied: self.replied, sink };
@@ -290,6 +290,6 @@ fn check_reply(name: &str, bytes: usize) -> Result<()> {
         return Ok(());
     }
     let (mib, max) = (bytes.div_ceil(1 << 20), bytes_max >> 20);
-    let message = format!("the answer of {name} has {mib} MiB, and at most {max} can be sent");
-    Err(Error::new(Code::LimitExceeded, message).with_hint("ask for less at once"))
+    let message = format!("the result of {name} is {mib} MiB, but at most {max} MiB can be sent");
+    Err(Error::new(Code::LimitExceeded, message).with_hint("request less data at a time"))
 }

@@ -1,5 +1,5 @@
-//! Tracks the work that is running on this instance, so that an orderly stop can refuse new work and wait for the rest.
-//! `admin::shutdown` moves through the phases.
+//! Tracks the work that is running on this instance, so that a graceful shutdown can refuse new work and wait for the
+//! rest. `admin::shutdown` advances the phases.
 
 use super::{Deadline, Event, fiber, session};
 use foldhash::HashMap;
@@ -37,7 +37,7 @@ thread_local! {
     static ENDED: Cell<Option<&'static Event>> = const { Cell::new(None) };
 }
 
-/// Begins to track calls. After `box.cfg`. Errors: `Storage` when there is no memory.
+/// Starts tracking calls. Call after `box.cfg`. Errors: `Storage` when out of memory.
 pub fn start() -> Result<()> {
     ENDED.set(Some(Box::leak(Box::new(Event::new()?))));
     Ok(())
@@ -89,7 +89,7 @@ pub fn track(work: Work) -> Option<Tracked> {
     (number == LAST.get()).then(|| Tracked(fiber))
 }
 
-/// Tracks a call that came over a connection. Calls from within the process pass: running work may depend on them.
+/// Tracks a call that arrived over a connection. Local calls are always accepted: running work may depend on them.
 ///
 /// Errors: `NotReady` when the instance refuses this kind of work.
 pub fn admit(work: Work) -> Result<Option<Tracked>> {

@@ -1,4 +1,4 @@
-//! Work that is due: the fiber that does it waits here, and code that knows of some wakes it.
+//! A "work is pending" flag for a background fiber: the fiber waits on it, and other code sets it to wake the fiber.
 
 use super::{Deadline, Event, Parked};
 use model::Result;
@@ -10,7 +10,7 @@ pub struct Due {
 }
 
 impl Due {
-    /// Work is due at first. Errors: `Storage` when there is no memory.
+    /// Starts with work pending. Errors: `Storage` when out of memory.
     pub fn new() -> Result<Self> {
         Ok(Self { is_due: Cell::new(true), event: Event::new()? })
     }
@@ -25,12 +25,12 @@ impl Due {
         self.wait_until(Deadline::NEVER);
     }
 
-    /// The same, no longer than until the deadline.
+    /// Like `wait`, but returns at the deadline at the latest.
     pub fn wait_until(&self, deadline: Deadline) {
         while !self.is_due.replace(false) && self.event.wait(deadline) == Parked::Woken {}
     }
 
-    /// Notes that work has failed: it is due again after this pause, or as soon as more comes.
+    /// Keeps failed work pending and sleeps for the pause, or until new work arrives.
     pub fn retry_after_ms(&self, pause_ms: u64) {
         self.is_due.set(true);
         self.event.wait(Deadline::after_ms(pause_ms));

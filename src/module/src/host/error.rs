@@ -1,5 +1,5 @@
-//! Errors on their way into and out of Tarantool: ours are raised through its diagnostics area with their own codes,
-//! its own are mapped to ours.
+//! Error conversion between picodata and Tarantool. Our errors are raised through Tarantool's diagnostics area with
+//! their own codes; Tarantool's codes are mapped to ours.
 
 use model::{Code, Error};
 use std::cell::RefCell;
@@ -7,19 +7,19 @@ use std::ffi::{CStr, c_int};
 use tarantool::error::TarantoolErrorCode as Host;
 use tarantool::ffi::tarantool as ffi;
 
-/// Tarantool keeps this many bytes of an error's text and cuts the rest off, in the middle of a character if need be.
+/// Tarantool truncates error messages to this many bytes, even in the middle of a character.
 const TEXT_BYTES_MAX: usize = 511;
 
 const WAL_IO: u32 = Host::WalIo as u32;
-/// A write that was undone because one before it found no room on the disk. The crate has its older name.
+/// A write that was rolled back because an earlier one failed on a full disk. The crate uses the code's older name.
 const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
 
 thread_local! {
-    /// This instance and its folder, for errors of its disk: they are read on other machines too.
+    /// The instance name and data folder, appended to disk errors because those are also read on other machines.
     static PLACE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Says which instance this is, and where its files are.
+/// Sets the instance name and data folder that disk errors mention.
 pub fn set_place(instance: &str, folder: &str) {
     PLACE.set(format!("instance \"{instance}\", data_dir {folder}"));
 }
@@ -29,7 +29,7 @@ pub fn raise(error: &Error) -> c_int {
     let mut text = error.to_text(TEXT_BYTES_MAX).into_bytes();
     text.iter_mut().filter(|byte| **byte == 0).for_each(|byte| *byte = b' ');
     text.push(0);
-    // SAFETY: all texts end in a zero byte and the format consumes exactly one of them; Tarantool copies it.
+    // SAFETY: all strings are NUL-terminated and the format consumes exactly one; Tarantool copies it.
     unsafe { ffi::box_error_set(c"picodata".as_ptr(), 0, error.number(), c"%s".as_ptr(), text.as_ptr()) }
 }
 
@@ -44,7 +44,7 @@ pub fn last_number() -> u32 {
 
 /// The error that the last failed call into Tarantool left behind.
 pub fn last() -> Error {
-    // SAFETY: the error lives until the next call into Tarantool, and both of its texts are copied before.
+    // SAFETY: the error lives until the next call into Tarantool, and its message is copied before that.
     unsafe {
         let error = ffi::box_error_last();
         if error.is_null() {
@@ -60,7 +60,7 @@ pub fn last() -> Error {
     }
 }
 
-/// What Tarantool says of storage whose files it has just found damaged; None when it failed for another reason.
+/// Returns Tarantool's last error message if it reports damaged storage files; None for any other error.
 pub fn unreadable_storage() -> Option<String> {
     const DAMAGED: [Host; 7] = [
         Host::InvalidXlog,
@@ -77,14 +77,14 @@ pub fn unreadable_storage() -> Option<String> {
         if error.is_null() {
             return None;
         }
-        // What is wrong with a log or snapshot itself has no code.
+        // Errors in the contents of a WAL or snapshot file have no code.
         let is_damaged = CStr::from_ptr(ffi::box_error_type(error)) == c"XlogError"
             || DAMAGED.iter().any(|code| *code as u32 == ffi::box_error_code(error));
         is_damaged.then(|| CStr::from_ptr(ffi::box_error_message(error)).to_string_lossy().into_owned())
     }
 }
 
-/// An error as IPROTO and Tarantool's diagnostics carry it. Our codes stay; Tarantool's are mapped, and its words kept.
+/// Converts an error from IPROTO or Tarantool's diagnostics. Our codes are kept; Tarantool's are mapped to ours.
 pub fn from_wire(number: u32, message: &str) -> Error {
     if let Some(error) = Error::of_application(number, message) {
         return error;
@@ -92,22 +92,22 @@ pub fn from_wire(number: u32, message: &str) -> Error {
     match Code::from_number(number) {
         Some(code) => Error::from_text(code, message),
         None => {
-            // What it goes on with is an option that is none of ours.
+            // The rest of the message names a Tarantool option that picodata does not expose.
             let message = message.split(" Check '").next().unwrap_or(message);
             Error { hint: hint_for(number).map(str::to_owned), ..Error::new(map_code(number), message) }
         }
     }
 }
 
-/// What helps against Tarantool's errors that an operator meets.
+/// Returns a hint for the Tarantool errors that an operator is likely to meet.
 fn hint_for(number: u32) -> Option<&'static str> {
     const MEMORY: u32 = Host::MemoryIssue as u32;
     const MEMTX_TUPLE: u32 = Host::MemtxMaxTupleSize as u32;
     const VINYL_TUPLE: u32 = Host::VinylMaxTupleSize as u32;
     match number {
-        WAL_IO | ROLLED_BACK => Some("make room on this disk; writes go on by themselves then"),
+        WAL_IO | ROLLED_BACK => Some("free space on this disk; writes then resume automatically"),
         MEMORY => Some("delete rows, or start the instance with a larger memtx_memory"),
-        MEMTX_TUPLE | VINYL_TUPLE => Some("a row has at most 1 MiB: divide it into several"),
+        MEMTX_TUPLE | VINYL_TUPLE => Some("a row can be at most 1 MiB: split it into several"),
         _ => None,
     }
 }
@@ -132,7 +132,7 @@ fn map_code(number: u32) -> Code {
                 Host::NoSuchFieldNo,
             ],
         ),
-        // What the crate calls `Unused` is the overflow of decimals.
+        // The crate's `Unused` is decimal overflow.
         (Code::ValueOutOfRange, &[Host::UpdateIntegerOverflow, Host::Unused, Host::KeyPartIsTooLong]),
         (Code::LimitExceeded, &[Host::MemtxMaxTupleSize, Host::VinylMaxTupleSize, Host::TupleFormatLimit]),
         (Code::NoSuchTable, &[Host::NoSuchSpace]),

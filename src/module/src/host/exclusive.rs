@@ -1,4 +1,4 @@
-//! Work of which one piece runs at a time: fibers that come meanwhile wait for their turn.
+//! A mutex for fibers: runs one closure at a time, while other fibers wait for their turn.
 
 use super::{Deadline, Event, guard};
 use model::Result;
@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 pub struct Exclusive {
-    /// The name of the work, which fibers that gave up waiting are told.
+    /// Names the work in timeout errors.
     name: &'static str,
     busy: Cell<bool>,
     idle: Event,
@@ -24,7 +24,7 @@ impl Exclusive {
 
     /// Runs `work` when no other is running.
     ///
-    /// Errors: `Timeout` and `Cancelled` before it began; `Internal` when it panicked; its own.
+    /// Errors: `Timeout` and `Cancelled` before `work` began; `Internal` when it panicked; the errors of `work`.
     pub fn run<T>(&self, deadline: Deadline, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.idle.wait_until(deadline, self.name, || (!self.busy.get()).then_some(()))?;
         self.busy.set(true);

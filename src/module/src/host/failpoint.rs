@@ -1,11 +1,14 @@
-//! Places at which a test can have the process die or stand still: between any two steps of a failover, a schema
-//! change, an entry applied, a snapshot, an acknowledgement.
+//! Failpoints: places where a test can make the process die or stall, between any two steps of a failover, a schema
+//! change, the application of an entry, a snapshot or an acknowledgement.
 //!
-//! They are in every build, so that what is tested is what is shipped, and cost the look at one flag. The environment
-//! variable `PICODATA_FAILPOINTS` of a process names a file; without it nothing can set them. Each time a point is
-//! reached, the file is read: `NAME exit` ends the process at once, as `kill -9` does, and `NAME stall MS` keeps the
-//! thread for this long, `NAME park MS` only the fiber; that is for points outside of transactions. A process that acts
-//! on the file takes it away first, so that of several that share one only one does.
+//! They are in every build, so that the tested code is the shipped code, and cost one flag check. They are enabled only
+//! if the environment variable `PICODATA_FAILPOINTS` names a file, which is read each time a failpoint is reached:
+//!
+//! - `NAME exit` terminates the process at once, as `kill -9` does.
+//! - `NAME stall MS` blocks the thread for that long.
+//! - `NAME park MS` suspends only the fiber; use it outside transactions.
+//!
+//! A process renames the file before acting on it, so only one of the processes that share the file does.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -20,7 +23,7 @@ const STALL_MAX_MS: u64 = 10_000;
 static IS_ON: AtomicBool = AtomicBool::new(false);
 static FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Looks whether the process was started to be tested.
+/// Enables failpoints if the environment variable is set.
 pub fn open() {
     if let Some(path) = std::env::var_os(VARIABLE).map(PathBuf::from)
         && FILE.set(path).is_ok()
@@ -29,7 +32,7 @@ pub fn open() {
     }
 }
 
-/// The process has come to this point.
+/// Triggers the named failpoint if a test has armed it.
 #[inline]
 pub fn reach(name: &str) {
     if IS_ON.load(Ordering::Relaxed) {
@@ -45,14 +48,14 @@ fn look(name: &str) {
     if words.next() != Some(name) {
         return;
     }
-    // The process that renames it has it alone.
+    // Only one process can succeed in renaming the file.
     let taken = path.with_extension(std::process::id().to_string());
     if std::fs::rename(path, &taken).is_err() {
         return;
     }
     log::warn!("failpoint {text}");
     match (words.next(), words.next().and_then(|word| word.parse::<u64>().ok())) {
-        // SAFETY: ends the process without running anything of it.
+        // SAFETY: exits the process without running any handlers.
         (Some("exit"), _) => unsafe { libc::_exit(EXIT_STATUS) },
         (Some("stall"), Some(ms)) => stall(Duration::from_millis(ms.min(STALL_MAX_MS))),
         (Some("park"), Some(ms)) => super::fiber::sleep(ms as f64 / 1e3),
@@ -60,7 +63,7 @@ fn look(name: &str) {
     }
 }
 
-/// Keeps the thread from all other work: that is what was asked for.
+/// Blocks the whole thread, deliberately.
 fn stall(duration: Duration) {
     let until = Instant::now() + duration;
     // Signals of Tarantool's timer interrupt each wait.

@@ -1,7 +1,7 @@
-//! The functions of Tarantool that this module calls and the `tarantool` crate does not declare, or declares through a
-//! lookup that is too slow for a hot path. Every version exports them; `symbols` finds what some do not.
+//! Tarantool functions that the `tarantool` crate does not declare, or declares through a lookup that is too slow for a
+//! hot path. Every version exports them; `symbols` finds those that some versions do not export.
 //!
-//! None of them may be called from another thread than tx.
+//! They may be called on the tx thread only.
 
 use std::ffi::{c_char, c_int, c_void};
 use tarantool::ffi::tarantool::BoxTuple;
@@ -13,10 +13,10 @@ pub struct TxnSavepoint {
 }
 
 unsafe extern "C" {
-    /// Puts the running fiber behind all that are ready to run in this loop turn.
+    /// Queues the running fiber after all fibers that are ready to run in this loop turn.
     pub fn fiber_reschedule();
 
-    /// The number of the running fiber's transaction; -1 outside one.
+    /// The id of the running fiber's transaction; -1 outside a transaction.
     pub fn box_txn_id() -> i64;
     pub fn box_txn_savepoint() -> *mut TxnSavepoint;
     pub fn box_txn_rollback_to_savepoint(savepoint: *mut TxnSavepoint) -> c_int;

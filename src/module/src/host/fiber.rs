@@ -1,5 +1,5 @@
-//! Fibers: started with a name, never joined, and unable to leak a panic; and the two ways in which one waits for
-//! another, `Waiter` (one fiber, no allocation) and `Event` (any number).
+//! Named, detached fibers that contain their panics, and two ways for a fiber to wait for another: `Waiter` (one fiber,
+//! no allocation) and `Event` (any number of fibers).
 
 use super::clock::Deadline;
 use super::{TIMEOUT_MAX_S, error, ffi as own, guard};
@@ -25,8 +25,8 @@ impl FiberHandle {
         !self.fiber.get().is_null()
     }
 
-    /// Wakes the fiber if it sleeps; it must treat that as spurious unless it agreed otherwise, and look at what it
-    /// waits for before it sleeps again: the running fiber is not woken.
+    /// Wakes the fiber if it is sleeping. The fiber must treat the wake-up as spurious and recheck its condition before
+    /// each sleep: waking the running fiber has no effect.
     pub fn wake(&self) {
         if self.is_running() {
             // SAFETY: not null, so the fiber has not ended.
@@ -34,7 +34,7 @@ impl FiberHandle {
         }
     }
 
-    /// Asks the fiber to end: its waits return `Cancelled` from now on.
+    /// Cancels the fiber: its waits return `Cancelled` from now on.
     pub fn cancel(&self) {
         if self.is_running() {
             // SAFETY: as above.
@@ -43,14 +43,13 @@ impl FiberHandle {
     }
 }
 
-/// Wakes a fiber that sleeps. Not the running one: Tarantool would list it as ready, and its next wait would put it on
-/// a second list through the same link, which leaves both without an end. A commit that comes next would not wait for
-/// the log.
+/// Wakes a sleeping fiber, but never the running one. Tarantool would put that on the ready list, and its next wait
+/// would add it to a second list through the same link, corrupting both. A following commit would not wait for the WAL.
 ///
 /// # Safety
 /// The fiber has not ended; called on a fiber of the tx thread.
 unsafe fn wake(fiber: *mut Fiber) {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         if fiber != ffi::fiber_self() {
             ffi::fiber_wakeup(fiber);
@@ -58,7 +57,7 @@ unsafe fn wake(fiber: *mut Fiber) {
     }
 }
 
-/// Tells the running fiber from all others that live.
+/// Returns an id of the running fiber that is unique among live fibers.
 pub fn id() -> usize {
     // SAFETY: called on a fiber of the tx thread.
     unsafe { ffi::fiber_self() as usize }
@@ -71,7 +70,7 @@ struct Start {
     fiber: Rc<Cell<*mut Fiber>>,
 }
 
-/// Starts a fiber that runs `body` after the fibers that are ready now. A panic in it is logged and ends only it.
+/// Starts a fiber that runs `body` after the fibers that are ready now. A panic is logged and ends only that fiber.
 ///
 /// Errors: `Storage` when there is no memory for a stack.
 pub fn spawn(name: &str, body: impl FnOnce() + 'static) -> Result<FiberHandle> {
@@ -89,12 +88,12 @@ pub fn spawn(name: &str, body: impl FnOnce() + 'static) -> Result<FiberHandle> {
     Ok(handle)
 }
 
-/// The C entry of every fiber that `spawn` makes.
+/// The C entry point of every fiber that `spawn` creates.
 unsafe extern "C" fn run_body(mut args: VaList) -> c_int {
     // SAFETY: `spawn` passes one pointer that it made by `Box::into_raw`.
     let start = unsafe { Box::from_raw(args.get::<*const Start>().cast_mut()) };
     let Start { body, fiber } = *start;
-    // The starter goes on first: it may hold borrows that the body needs.
+    // Let the spawning fiber continue first: it may hold borrows that the body needs.
     // SAFETY: called on a fiber of the tx thread.
     unsafe { own::fiber_reschedule() };
     let _ = guard::contain(|| {
@@ -116,19 +115,19 @@ pub enum Parked {
 }
 
 impl Parked {
-    /// Errors: `Timeout` and `Cancelled`, told about `what` was waited for.
+    /// Errors: `Timeout` and `Cancelled`, with a message that names `what` was awaited.
     pub fn or_error(self, what: &str) -> Result<()> {
         match self {
             Parked::Woken => Ok(()),
-            Parked::Late => Err(Error::new(Code::Timeout, format!("time ran out waiting for {what}"))),
+            Parked::Late => Err(Error::new(Code::Timeout, format!("timed out waiting for {what}"))),
             Parked::Cancelled => Err(Error::new(Code::Cancelled, format!("cancelled while waiting for {what}"))),
         }
     }
 }
 
-/// The running fiber, for another one to wake. A wake-up that comes before the fiber parks is not lost, and spurious
-/// ones from Tarantool do not count. **It must not outlive its fiber**: it lives on that fiber's stack, or is taken
-/// away by a guard that does.
+/// A handle with which another fiber wakes the running one. A wake-up that arrives before the fiber parks is not lost,
+/// and Tarantool's spurious wake-ups are ignored. **It must not outlive its fiber**: keep it on that fiber's stack, or
+/// remove it with a guard that lives there.
 pub struct Waiter {
     fiber: *mut Fiber,
     woken: Cell<bool>,
@@ -179,7 +178,7 @@ impl Default for Waiter {
     }
 }
 
-/// Something that fibers wait for together: a condition that they check again after each wake-up.
+/// A condition variable for fibers. Waiters recheck their condition after each wake-up.
 pub struct Event {
     cond: *mut FiberCond,
     /// Tarantool's condition belongs to the tx thread.
@@ -197,7 +196,7 @@ impl Event {
         Ok(Event { cond, _not_send: PhantomData })
     }
 
-    /// Wakes all who wait now.
+    /// Wakes all waiting fibers.
     pub fn notify_all(&self) {
         // SAFETY: the condition lives as long as `self`.
         unsafe { ffi::fiber_cond_broadcast(self.cond) };
@@ -223,7 +222,7 @@ impl Event {
         }
     }
 
-    /// Waits until `done` returns something, asking it first and after each notification.
+    /// Waits until `done` returns `Some`, calling it at the start and after each notification.
     pub fn wait_until<T>(&self, deadline: Deadline, what: &str, mut done: impl FnMut() -> Option<T>) -> Result<T> {
         loop {
             if let Some(value) = done() {
@@ -242,12 +241,12 @@ impl Event {
 
 impl Drop for Event {
     fn drop(&mut self) {
-        // SAFETY: no fiber waits, because one that does borrows `self`.
+        // SAFETY: no fiber is waiting, because a waiting fiber borrows `self`.
         unsafe { ffi::fiber_cond_delete(self.cond) };
     }
 }
 
-/// Whether the running fiber was asked to end.
+/// Whether the running fiber was cancelled.
 pub fn is_cancelled() -> bool {
     // SAFETY: reads a flag of the running fiber.
     unsafe { ffi::fiber_is_cancelled() }
@@ -271,7 +270,7 @@ pub fn doze(seconds: f64) {
     unsafe { ffi::fiber_sleep(seconds.clamp(0.0, TIMEOUT_MAX_S)) };
 }
 
-/// Lets every other fiber and the loop's sockets have a turn.
+/// Yields to all other fibers and lets the event loop poll its sockets.
 pub fn sleep_zero() {
     sleep(0.0);
 }

@@ -1,5 +1,5 @@
-//! Panics stop here. Tarantool is C: a panic that reached it would abort the process, so every function that it calls
-//! runs inside `contain`.
+//! Panic containment. A panic that unwound into Tarantool's C code would abort the process, so every function that
+//! Tarantool calls runs inside `contain`.
 
 use model::{Error, Result};
 use std::any::Any;
@@ -9,8 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Runs `f` and turns a panic into an `Internal` error. The panic itself was logged by the hook, with its backtrace.
 pub fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
-    // What a panic leaves half done stays visible to later calls: cells are left borrowed at worst, and those report
-    // themselves as the next contained panic.
+    // Later calls can see state that a panic left half updated. At worst a cell stays borrowed, which shows up as the
+    // next contained panic.
     catch_unwind(AssertUnwindSafe(f)).unwrap_or_else(|payload| Err(panic_error(&*payload)))
 }
 
@@ -28,10 +28,10 @@ fn panic_error(payload: &(dyn Any + Send)) -> Error {
         .copied()
         .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message");
-    Error::internal(format!("a defect of picodata: {text}")).with_hint("the instance's log has the backtrace")
+    Error::internal(format!("a bug in picodata: {text}")).with_hint("the instance's log has the backtrace")
 }
 
-/// Has panics written to Tarantool's log instead of stderr.
+/// Sends panic messages to Tarantool's log instead of stderr.
 pub fn install_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
         log::error!("panic: {info}\n{}", Backtrace::force_capture());

@@ -1,5 +1,5 @@
-//! Work that other threads hand to the tx thread: a bounded lock-free queue, an eventfd, and one fiber that sleeps in
-//! `coio_wait` and runs what comes.
+//! The queue through which other threads hand work to the tx thread: a bounded lock-free queue, an eventfd, and one
+//! fiber that sleeps in `coio_wait` and runs the jobs.
 //!
 //! A producer pays for the system call only when the fiber is asleep. The fiber gives the event loop a turn after every
 //! `SLICE_NS` of work. No other thread ever calls a function of Tarantool's: this is the only way in.
@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use tarantool::ffi::tarantool::{CoIOFlags, coio_wait};
 
-/// Jobs that can wait. Code that posts more is told so; code that must not lose a job limits its own number, as
+/// The capacity of the queue; `post` fails beyond it. Code that must not lose a job limits its own number of jobs, as
 /// `bridge` does.
 pub const JOBS_MAX: usize = 1 << 16;
 /// How long the fiber works before other fibers get their turn.
@@ -30,8 +30,8 @@ struct Inbox {
 
 static INBOX: OnceLock<Inbox> = OnceLock::new();
 
-/// Starts the fiber that empties the queue. Once, on the tx thread; works before `box.cfg`. Not when the module is
-/// loaded: a process that waits for work does not end by itself.
+/// Starts the fiber that runs the jobs. Call on the tx thread; works before `box.cfg`. It is not started when the
+/// library is loaded, because a process with a waiting fiber never exits by itself.
 ///
 /// Errors: `Storage` when the process has no file descriptor left.
 pub fn start() -> Result<()> {
@@ -43,7 +43,7 @@ pub fn start() -> Result<()> {
         let fd = libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC);
         if fd < 0 {
             let cause = std::io::Error::last_os_error();
-            return Err(Error::new(Code::Storage, format!("eventfd can not be made: {cause}")));
+            return Err(Error::new(Code::Storage, format!("cannot create an eventfd: {cause}")));
         }
         OwnedFd::from_raw_fd(fd)
     };
@@ -56,13 +56,13 @@ pub fn start() -> Result<()> {
     fiber::spawn("pico_inbox", move || serve(inbox)).map(drop)
 }
 
-/// Like `post`, for what can be lost: refused already when the queue is half full.
+/// Like `post`, for jobs that may be lost: fails as soon as the queue is half full.
 pub fn post_minor(job: impl FnOnce() + Send + 'static) -> bool {
     INBOX.get().is_some_and(|inbox| inbox.jobs.len() < JOBS_MAX / 2) && post(job)
 }
 
-/// Hands `job` to the tx thread, where it must neither yield nor take long. False when it was not taken: the queue is
-/// full, not started, or closed.
+/// Hands `job` to the tx thread, where it must neither yield nor run long. Returns false when the queue is full, not
+/// started, or closed.
 pub fn post(job: impl FnOnce() + Send + 'static) -> bool {
     let Some(inbox) = INBOX.get() else { return false };
     if inbox.closed.load(Ordering::Acquire) || inbox.jobs.push(Box::new(job)).is_err() {
@@ -76,7 +76,7 @@ pub fn post(job: impl FnOnce() + Send + 'static) -> bool {
     true
 }
 
-/// Takes no more jobs. Those that wait are run now; called on the tx thread while Tarantool shuts down.
+/// Closes the queue and runs the remaining jobs. Called on the tx thread while Tarantool shuts down.
 pub fn close() {
     if let Some(inbox) = INBOX.get() {
         inbox.closed.store(true, Ordering::Release);
@@ -89,7 +89,7 @@ pub fn close() {
 
 fn signal(event: RawFd) {
     let one: u64 = 1;
-    // SAFETY: writes eight bytes that live on this stack. The counter can not overflow by ones, so it never blocks.
+    // SAFETY: writes eight bytes from this stack. Increments of one cannot overflow the counter, so it never blocks.
     unsafe { libc::write(event, (&raw const one).cast(), 8) };
 }
 
@@ -123,7 +123,7 @@ fn wait_for_signal(event: RawFd) {
     }
 }
 
-/// Runs what waits, for one slice of time; true when the slice ended first.
+/// Runs queued jobs for one time slice. Returns true when the slice ran out first.
 fn drain(inbox: &Inbox) -> bool {
     let end_ns = clock::precise_ns() + SLICE_NS;
     while let Some(job) = inbox.jobs.pop() {
@@ -136,7 +136,7 @@ fn drain(inbox: &Inbox) -> bool {
 }
 
 fn run(job: Job) {
-    // The hook has logged a panic; code that waits for the job's outcome sees that its sender is gone.
+    // The hook has logged a panic; code that awaits the job's result sees that the sender was dropped.
     let _ = guard::contain(|| {
         job();
         Ok(())

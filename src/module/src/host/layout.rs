@@ -1,23 +1,23 @@
-//! Where Tarantool keeps what, by its version: offsets in structures, in bytes. No version is trusted to have the layout of
-//! its row: `readahead` and `relays` try one after the other, and take that with which they read what Tarantool says.
+//! Byte offsets in Tarantool's private structures, for each known version. The version number is not trusted:
+//! `readahead` and `relays` try each layout and use the one whose reads match what Tarantool's API returns.
 
-/// How an iterator finds its tuple in a memtx tree.
+/// The offsets that lead from an iterator to its tuple in a memtx tree.
 pub struct Tree {
-    /// In an iterator: the function that goes to the next tuple, the index, the leaf and the position in it.
+    /// In an iterator: the function that advances it, the index, the leaf and the position in the leaf.
     pub next: usize,
     pub index: usize,
     pub leaf: usize,
     pub position: usize,
-    /// In an iterator, in versions that have it: something that is not 0 while it reads an older version of the tree.
+    /// In an iterator, in some versions: a field that is nonzero while it reads an older version of the tree.
     pub view: Option<usize>,
-    /// In an index: the table of blocks, three levels deep, and how the number of a block leads through it.
+    /// In an index: the three-level block table, and the parameters that turn a block number into a path through it.
     pub root: usize,
     pub block_bytes: usize,
     pub shifts: [usize; 2],
     pub masks: [usize; 2],
 }
 
-/// Of 2.6, 2.11 and 3.6.
+/// The layouts of Tarantool 2.6, 2.11 and 3.6.
 pub const TREES: [Tree; 3] = [
     Tree {
         next: 0x00,
@@ -54,5 +54,5 @@ pub const TREES: [Tree; 3] = [
     },
 ];
 
-/// The relay in a member of the replicaset, up to 2.11 and since 3.0.
+/// The offset of the relay pointer in `struct replica`, up to 2.11 and since 3.0.
 pub static RELAYS: [usize; 2] = [0x30, 0x70];

@@ -1,12 +1,12 @@
-//! The crate `log`'s records go to Tarantool's log. Records of other threads wait in a queue that the tx thread
-//! empties, because Tarantool's logger belongs to it.
+//! Sends records of the `log` crate to Tarantool's log. Records from other threads go through the inbox, because
+//! Tarantool's logger belongs to the tx thread.
 
 use super::inbox;
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use std::ffi::{CString, c_int};
 use tarantool::ffi::tarantool as ffi;
 
-/// Tarantool's numbers of the levels.
+/// Tarantool's log levels.
 const SAY_ERROR: c_int = 2;
 const SAY_WARN: c_int = 4;
 const SAY_INFO: c_int = 5;
@@ -45,26 +45,26 @@ impl Log for HostLog {
         }
         let level = host_level(record.level());
         let text = format!("picodata: {}", record.args());
-        let place = (record.file_static().unwrap_or_default(), record.line().unwrap_or_default());
+        let location = (record.file_static().unwrap_or_default(), record.line().unwrap_or_default());
         if super::is_tx_thread() {
-            say(level, place, text);
+            say(level, location, text);
         } else {
-            inbox::post_minor(move || say(level, place, text));
+            inbox::post_minor(move || say(level, location, text));
         }
     }
 
     fn flush(&self) {}
 }
 
-/// Writes an error from any thread at once, for a process that ends without its tx thread.
+/// Logs an error immediately from any thread, for a process that is about to exit while its tx thread is stuck.
 pub fn say_last(text: &str) {
     say(SAY_ERROR, (file!(), line!()), format!("picodata: {text}"));
 }
 
-/// `place` is the file and line of the record, which Tarantool shows with warnings and errors.
-fn say(level: c_int, place: (&str, u32), text: String) {
+/// `location` is the file and line of the record, which Tarantool shows with warnings and errors.
+fn say(level: c_int, location: (&str, u32), text: String) {
     let text = one_line(text);
-    let (file, line) = place;
+    let (file, line) = location;
     let file = file.rsplit('/').next().unwrap_or_default();
     let (Ok(text), Ok(file)) = (CString::new(text), CString::new(file)) else { return };
     // SAFETY: Tarantool's own threads log too; the format consumes exactly the one text given.

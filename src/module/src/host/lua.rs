@@ -1,6 +1,7 @@
-//! The Lua side of the core: the table that `require('picodata.core')` returns.
+//! Everything that runs Lua: scripts, sandboxes, the watchdog and the memory limit. This file has the helpers for C
+//! functions that Lua calls, and builds the table that `require('picodata.core')` returns.
 //!
-//! Errors leave by `luaT_error`, which unwinds through C frames: at that point nothing with a destructor is alive here.
+//! Errors are raised with `luaT_error`, which unwinds through C frames: no value with a destructor may be alive then.
 
 use super::tuple::Tuple;
 use super::{door, error, guard, supervisor, traceback};
@@ -12,7 +13,7 @@ use tlua::ffi::{self as lua, lua_CFunction, lua_State};
 unsafe extern "C-unwind" {
     /// Raises Tarantool's last error as a Lua error; does not return.
     fn luaT_error(l: *mut lua_State) -> c_int;
-    /// The tuple at a place of the stack, or null.
+    /// Returns the tuple at a stack index, or null.
     fn luaT_istuple(l: *mut lua_State, index: c_int) -> *mut BoxTuple;
 }
 
@@ -36,17 +37,17 @@ pub unsafe fn open(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c
     }
 }
 
-/// Runs `f` as the body of a Lua C function whose one argument is a function, which `f` calls by what it is given: that
-/// tells whether it returned. The first result is left on the stack; what it raised is raised again.
+/// Runs `f` as the body of a Lua C function whose only argument is a Lua function. `f` gets a closure that calls that
+/// function and returns false if it raised. The first result is left on the stack; a Lua error is raised again.
 ///
 /// # Safety
-/// As `answer_bytes`.
+/// As `return_bytes`.
 pub unsafe fn around_function(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<()>) -> c_int {
     let mut raised_at = None;
     let result = guard::contain(|| {
         // SAFETY: reads the stack of this call.
         if unsafe { lua::lua_gettop(l) != 1 || lua::lua_type(l, 1) != lua::LUA_TFUNCTION } {
-            return Err(Error::new(Code::Argument, "it takes one argument, a function without parameters"));
+            return Err(Error::new(Code::Argument, "expected one argument, a function without parameters"));
         }
         // SAFETY: the function is on the stack, and whatever it raises stops at `lua_pcall`.
         f(&mut || {
@@ -109,7 +110,7 @@ pub unsafe fn bytes_arg<'a>(l: *mut lua_State, index: c_int) -> Option<&'a [u8]>
     }
 }
 
-/// The number argument at `index`, if it is a whole one that is not negative.
+/// The argument at `index`, if it is a non-negative integer.
 ///
 /// # Safety
 /// `l` is the state that Tarantool passed in.

@@ -1,5 +1,5 @@
-//! The limit on Lua's memory. When that memory runs out the process ends, so above `lua_memory_max_mb` roles and
-//! procedures get no new work. `roles::memory` makes room.
+//! The limit on Lua's memory. Running out of that memory kills the process, so roles and procedures get no new work
+//! while usage is above `lua_memory_max_mb`. `roles::memory` frees memory.
 
 use super::{Deadline, Due, Event, script};
 use model::{Code, Error, Result};
@@ -12,7 +12,7 @@ static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 struct Signals {
     shortage: Due,
-    /// Fires when there may be room again, and when an inspection ends.
+    /// Fires when memory may have been freed, and when an inspection ends.
     changed: Event,
 }
 
@@ -21,7 +21,7 @@ thread_local! {
     static IS_INSPECTED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns the work of the fiber that makes room: it is due whenever `is_short` finds a shortage.
+/// Returns the signal for the fiber that frees memory; `is_over_limit` raises it whenever the limit is exceeded.
 pub fn start() -> Result<&'static Due> {
     let signals: &'static Signals = Box::leak(Box::new(Signals { shortage: Due::new()?, changed: Event::new()? }));
     SIGNALS.set(Some(signals));
@@ -36,7 +36,7 @@ pub fn limit() -> usize {
     LIMIT_BYTES.load(Relaxed)
 }
 
-/// Whether Lua takes more than this percentage of the limit, garbage included.
+/// Whether Lua uses more than this percentage of the limit, garbage included.
 pub fn is_above_percent(percent: usize) -> bool {
     script::memory_bytes() > (limit() / 100).saturating_mul(percent)
 }
@@ -47,16 +47,16 @@ pub fn is_short() -> bool {
     is_short
 }
 
-/// Errors: `NotReady` while memory is short.
+/// Errors: `NotReady` while Lua is over its limit.
 pub fn check() -> Result<()> {
     if !is_short() {
         return Ok(());
     }
-    let message = format!("Lua takes more than {} MiB on this instance", limit() >> 20);
+    let message = format!("Lua uses more than {} MiB on this instance", limit() >> 20);
     Err(Error::new(Code::NotReady, message).with_hint("roles are being restarted; see the setting lua_memory_max_mb"))
 }
 
-/// Errors: as `check`, when the deadline passes first.
+/// Waits until Lua is within its limit. Errors: as `check`, when the deadline passes first.
 pub fn await_room(deadline: Deadline) -> Result<()> {
     let Some(signals) = SIGNALS.get() else { return Ok(()) };
     signals.changed.wait_until(deadline, "memory", || check().ok()).or_else(|_| check())
@@ -66,7 +66,7 @@ pub fn notify() {
     SIGNALS.get().inspect(|signals| signals.changed.notify_all());
 }
 
-/// Runs work that takes many turns of the loop and waits for no program, such as collecting garbage.
+/// Runs an inspection: work that spans many loop turns and waits for no program, such as garbage collection.
 pub fn inspect<T>(work: impl FnOnce() -> T) -> T {
     IS_INSPECTED.set(true);
     let result = work();
@@ -75,14 +75,15 @@ pub fn inspect<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Whether running programs have to wait: one that allocates in each turn would exhaust the memory before an inspection ends.
+/// Whether running programs must pause. A program that allocates in every turn would otherwise exhaust the memory
+/// before an inspection ends.
 pub(super) fn must_pause() -> bool {
     IS_INSPECTED.get() && is_above_percent(125)
 }
 
 pub(super) fn pause() {
     if let Some(signals) = SIGNALS.get() {
-        // A cancelled program goes on to its end.
+        // A cancelled program continues, so that it can finish.
         let _ = signals.changed.wait_until(Deadline::NEVER, "memory", || (!must_pause()).then_some(()));
     }
 }

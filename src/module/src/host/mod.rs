@@ -1,8 +1,8 @@
 //! Thin, safe wrappers over Tarantool's C API. Every other part of the module reaches Tarantool through here.
 //!
-//! In come calls from Lua and IPROTO (`door`, `lua`), out go box operations (`space`, `tuple`, `txn`), waits (`fiber`,
-//! `clock`), log lines (`logger`) and errors (`error`, `guard`). All of it belongs to the tx thread; other threads post
-//! closures to the `inbox`.
+//! Calls arrive from Lua and IPROTO (`endpoint`, `lua`). The other modules wrap box operations (`space`, `tuple`,
+//! `txn`), waits (`fiber`, `clock`), logging (`logger`) and errors (`error`, `guard`). All of it runs on the tx thread;
+//! other threads post closures to the `inbox`.
 
 pub mod audit;
 pub mod clock;
@@ -56,7 +56,7 @@ pub use txn::Transaction;
 use model::{Code, Error, Result};
 use std::cell::Cell;
 
-/// The longest wait that Tarantool's timers take: longer ones are cut to it and checked again.
+/// The longest timeout that Tarantool's timers accept. Longer waits are capped at it and repeated.
 const TIMEOUT_MAX_S: f64 = 365.0 * 86_400.0;
 
 thread_local! {
@@ -68,7 +68,7 @@ pub fn is_tx_thread() -> bool {
     IS_TX.get()
 }
 
-/// Prepares this module; called on the tx thread when the module is loaded, before anything else here.
+/// Initializes this module. Must be called first, on the tx thread, when the library is loaded.
 pub fn init() -> Result<()> {
     IS_TX.set(true);
     symbols::find()?;
@@ -80,16 +80,16 @@ pub fn init() -> Result<()> {
     Ok(())
 }
 
-/// Keeps the module's code mapped until the process ends: Tarantool unloads modules on its way out, when our threads
-/// may still be running.
+/// Keeps the library mapped until the process exits: Tarantool unloads modules during shutdown, when our threads may
+/// still be running.
 fn stay_loaded() -> Result<()> {
-    // SAFETY: asks for the file of a function of this module, and opens it again under the path the loader knows.
+    // SAFETY: looks up the file that contains a function of this library, and reopens it by the loader's path.
     unsafe {
         let mut info: libc::Dl_info = std::mem::zeroed();
         let here = init as fn() -> Result<()> as *const libc::c_void;
         let flags = libc::RTLD_NOW | libc::RTLD_NOLOAD | libc::RTLD_NODELETE;
         if libc::dladdr(here, &mut info) == 0 || libc::dlopen(info.dli_fname, flags).is_null() {
-            return Err(Error::new(Code::Internal, "the loaded module can not find itself"));
+            return Err(Error::new(Code::Internal, "cannot find the file of the loaded picodata library"));
         }
     }
     Ok(())

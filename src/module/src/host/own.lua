@@ -1,5 +1,5 @@
--- The entry to the module's own Lua. The watchdog interrupts nothing while a function of this file is on the stack, so
--- such code runs to its end and cleans up, also on the fiber of a program that is being ended.
+-- The entry point to picodata's internal Lua code. The watchdog interrupts nothing while a function of this file is on
+-- the stack, so such code finishes and cleans up even on the fiber of an interrupted program.
 local msgpack = require('msgpack')
 
 jit.off(true, true)
@@ -10,7 +10,7 @@ local function returned(...)
     return ...
 end
 
---- The same function, which the watchdog does not interrupt. It must not call users' code.
+--- Wraps a function so that the watchdog does not interrupt it. It must not call users' code.
 function own.uninterrupted(func)
     return function(...)
         -- A tail call would take this frame off the stack.
@@ -18,15 +18,15 @@ function own.uninterrupted(func)
     end
 end
 
---- Compiles a part such as `setup.lua`. Parts are interpreted: they run rarely, and the JIT makes wrong code of some
---- loops, which shows only once a process has run them often enough.
+--- Compiles a chunk such as `setup.lua`, with the JIT off. Chunks run rarely, and the JIT miscompiles some loops, which
+--- shows only after a process has run them often enough.
 function own.load(part, source)
     local chunk = assert(loadstring(source, part))
     jit.off(chunk, true)
     package.loaded[part] = chunk()
 end
 
---- Returns the MessagePack of a function's result, or nothing if its part is not loaded yet.
+--- Returns the MessagePack of a function's result, or nothing if its chunk is not loaded yet.
 function own.call(part, name, args)
     local functions = package.loaded[part]
     if functions == nil then

@@ -1,4 +1,4 @@
-//! Requests of other instances that arrive in parts, until they are whole.
+//! Reassembles large requests that other instances send in parts.
 
 use super::fiber;
 use model::Result;
@@ -6,24 +6,24 @@ use std::cell::RefCell;
 use std::time::Duration;
 use wire::parts::{Part, RequestId, Requests};
 
-/// A request is forgotten when no part has come for this long: its sender is gone, or has given up.
+/// A request is dropped when no part has arrived for this long: its sender has died or given up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 thread_local! {
     static REQUESTS: RefCell<Requests> = RefCell::default();
 }
 
-/// What the arguments of a call are.
+/// The state of a request after one call has arrived.
 pub enum Arrived {
-    /// All arguments of the call.
+    /// The request was not split: the call has all arguments.
     All,
-    /// A part of a request of which more is to come.
+    /// More parts will follow.
     Part,
-    /// The last part: here is the whole.
+    /// The last part has arrived; holds the reassembled arguments.
     Last(Vec<u8>),
 }
 
-/// Errors: those of `wire::parts`; nothing of the request is done then.
+/// Errors: those of `wire::parts`; the request has not been executed then.
 #[inline]
 pub fn take(args: &[u8]) -> Result<Arrived> {
     match Part::read(args)? {
@@ -41,7 +41,7 @@ fn put_together(part: &Part<'_>) -> Result<Arrived> {
     Ok(whole.map_or(Arrived::Part, Arrived::Last))
 }
 
-/// Ends with the request, however that ends.
+/// Drops the request if it makes no progress. Returns once the request is complete or dropped.
 fn forget_when_silent(request: RequestId) {
     let received = || REQUESTS.with_borrow(|requests| requests.received(request));
     let mut before = received();

@@ -1,10 +1,10 @@
-//! Reads of Tarantool's own structures, which have no function: trusted ones where the offsets were verified, and ones
-//! that can not fault, to verify them.
+//! Raw reads of Tarantool's private structures: plain loads for verified offsets, and reads that cannot fault for
+//! verifying them.
 
-/// How memory is read.
+/// A way to read this process's memory.
 pub trait Memory {
     /// # Safety
-    /// The address holds a `T`, unless the implementation finds that out by itself.
+    /// The address holds a `T`, unless the implementation checks the address itself.
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T>;
 }
 
@@ -14,24 +14,24 @@ pub struct Trusted;
 impl Memory for Trusted {
     #[inline]
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T> {
-        // SAFETY: by the caller's promise.
+        // SAFETY: guaranteed by the caller.
         Some(unsafe { (address as *const T).read_unaligned() })
     }
 }
 
-/// Reads by the kernel, which returns an error where there is nothing.
+/// Reads through the kernel, which returns an error for an unmapped address.
 pub struct Untrusted;
 
 impl Untrusted {
     /// Writes a word; None where there is no writable memory.
     ///
     /// # Safety
-    /// Tarantool can bear this value at this address.
+    /// Tarantool works correctly with this value at this address.
     pub unsafe fn write(address: usize, mut value: usize) -> Option<()> {
         let len = size_of::<usize>();
         let local = libc::iovec { iov_base: (&raw mut value).cast(), iov_len: len };
         let remote = libc::iovec { iov_base: address as *mut libc::c_void, iov_len: len };
-        // SAFETY: by the caller's promise.
+        // SAFETY: guaranteed by the caller.
         let copied = unsafe { libc::process_vm_writev(libc::getpid(), &local, 1, &remote, 1, 0) };
         (copied == len as isize).then_some(())
     }

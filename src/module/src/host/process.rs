@@ -1,7 +1,7 @@
-//! Restarts the process: the same program, arguments and folder, with nothing in memory.
+//! Restarts the process with `execv`, using the same program, arguments and working directory.
 //!
-//! How it was started is remembered when the module is loaded, because `box.cfg` changes the folder and Tarantool
-//! writes a title over its arguments.
+//! These are saved when the library is loaded, because `box.cfg` changes the directory and Tarantool overwrites its
+//! arguments with the process title.
 
 use model::{Code, Error};
 use std::ffi::{CString, c_int, c_void};
@@ -11,46 +11,46 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How the process was started.
+/// The command that started the process.
 struct Beginning {
     program: CString,
     arguments: Vec<CString>,
     folder: PathBuf,
 }
 
-/// The environment variable with what Tarantool said of storage whose files it could not read, for the process that
-/// restarts because of that.
+/// The environment variable that passes Tarantool's error about unreadable storage on to the restarted process.
 const UNREADABLE_VARIABLE: &str = "PICODATA_UNREADABLE";
 static UNREADABLE: OnceLock<String> = OnceLock::new();
-/// Whether the storage of a member is being opened, which others may have a copy of.
+/// Whether a member's storage is being opened. Other members may have a copy of it.
 static IS_OPENING: AtomicBool = AtomicBool::new(false);
 
-/// How this process was started. Not of a thread: it is needed when those are gone.
+/// Not thread-local: it is needed at exit, after thread-locals are destroyed.
 static BEGINNING: OnceLock<Beginning> = OnceLock::new();
 
-/// Whether the process restarts when Tarantool ends it with an error.
+/// Whether the process restarts when Tarantool exits with an error.
 static IS_TIRELESS: AtomicBool = AtomicBool::new(false);
-/// The pause before that.
+/// The pause before that restart.
 const TIRELESS_PAUSE: Duration = Duration::from_secs(1);
-/// Whether the process was asked to end since it is tireless. Tarantool looks at signals between two fibers only.
+/// Whether `SIGTERM` has arrived since our handler was installed. Tarantool handles signals only between fibers.
 static IS_TO_END: AtomicBool = AtomicBool::new(false);
-/// What Tarantool does about `SIGTERM`.
+/// Tarantool's own handler of `SIGTERM`.
 static ON_TERMINATE: OnceLock<libc::sigaction> = OnceLock::new();
 
-/// Remembers how this process was started. On the tx thread, before `box.cfg`.
+/// Saves the command that started this process. Call on the tx thread, before `box.cfg`.
 pub fn remember() {
-    if let Some(beginning) = read() {
-        let _ = BEGINNING.set(beginning);
+    if let Some(command) = read() {
+        let _ = BEGINNING.set(command);
     }
     if let Ok(reason) = std::env::var(UNREADABLE_VARIABLE) {
         let _ = UNREADABLE.set(reason);
-        // SAFETY: nothing else of the process reads its environment now. The next restart has reasons of its own.
+        // SAFETY: nothing else in the process reads its environment now. The next restart must not inherit the
+        // variable.
         unsafe { std::env::remove_var(UNREADABLE_VARIABLE) };
     }
 }
 
-/// Raises the soft limit of open files to the hard one. A shell's is 1,024, and each connection takes one: beyond the
-/// limit Tarantool floods its log and can not write snapshots.
+/// Raises the soft limit of open files to the hard limit. A shell's default is 1,024, and each connection uses one:
+/// beyond the limit Tarantool floods its log and cannot write snapshots.
 pub fn raise_open_files_limit() {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: both calls get a pointer to one struct that outlives them.
@@ -73,47 +73,49 @@ fn read() -> Option<Beginning> {
     Some(Beginning { program, arguments, folder: std::env::current_dir().ok()? })
 }
 
-/// Restarts the process. All its files and connections are closed by that, its locks and threads are gone, and it keeps
-/// its pid. Returns only when that was not possible.
+/// Restarts the process, keeping its pid. This closes all files and connections and drops all locks and threads.
+/// Returns only on failure.
 pub fn begin_again() -> Error {
     let failed = |what: &str| {
         let cause = std::io::Error::last_os_error();
-        Error::new(Code::Storage, format!("the process can not restart: {what}: {cause}"))
+        Error::new(Code::Storage, format!("the process cannot restart: {what}: {cause}"))
             .with_hint("stop it and start it again")
     };
-    let Some(beginning) = BEGINNING.get() else {
-        return Error::new(Code::Storage, "the process can not restart: it is not known how it was started")
+    let Some(command) = BEGINNING.get() else {
+        return Error::new(Code::Storage, "the process cannot restart: its command line is unknown")
             .with_hint("stop it and start it again");
     };
-    if close_on_exec().is_none() || std::env::set_current_dir(&beginning.folder).is_err() {
+    if close_on_exec().is_none() || std::env::set_current_dir(&command.folder).is_err() {
         return failed("preparing for it");
     }
-    let mut arguments: Vec<*const libc::c_char> = beginning.arguments.iter().map(|word| word.as_ptr()).collect();
+    let mut arguments: Vec<*const libc::c_char> = command.arguments.iter().map(|word| word.as_ptr()).collect();
     arguments.push(std::ptr::null());
-    // SAFETY: strings that end in 0, the last pointer is null; the mask and the timer are set up before they are used.
+    // SAFETY: the strings are NUL-terminated and the last pointer is null; the mask and the timer are initialized
+    // before use.
     unsafe {
         let mut mask: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&mut mask);
         libc::pthread_sigmask(libc::SIG_SETMASK, &mask, std::ptr::null_mut());
-        // Tarantool from 2.11 on keeps its clock by a timer, whose signal would end the next program before it is ready.
+        // Since 2.11 Tarantool updates its clock with a timer, whose signal would kill the new program before it is
+        // ready.
         let none: libc::itimerval = std::mem::zeroed();
         libc::setitimer(libc::ITIMER_REAL, &raw const none, std::ptr::null_mut());
-        libc::execv(beginning.program.as_ptr(), arguments.as_ptr());
+        libc::execv(command.program.as_ptr(), arguments.as_ptr());
     }
     failed("execv")
 }
 
-/// Has the process restart, after a pause, when Tarantool ends it with an error status: it does so where storage can
-/// not be opened. Asked to end, it ends, also while storage is being opened.
-pub fn set_tireless(is_tireless: bool) {
-    IS_TIRELESS.store(is_tireless, Ordering::Relaxed);
-    if is_tireless {
+/// Makes the process restart, after a pause, whenever Tarantool exits with an error status, as it does when storage
+/// cannot be opened. `SIGTERM` still stops the process, even while storage is being opened.
+pub fn set_tireless(restarts: bool) {
+    IS_TIRELESS.store(restarts, Ordering::Relaxed);
+    if restarts {
         watch_exit();
     }
 }
 
-/// Has the process restart, once, when Tarantool ends it because it can not read the files of its storage: `unreadable`
-/// says so then, before the storage is opened.
+/// Makes the process restart once if Tarantool exits because it cannot read its storage files. After the restart,
+/// `unreadable_reason` returns the error.
 pub fn set_opening(is_opening: bool) {
     IS_OPENING.store(is_opening, Ordering::Relaxed);
     if is_opening {
@@ -121,7 +123,7 @@ pub fn set_opening(is_opening: bool) {
     }
 }
 
-/// Why Tarantool could not read the storage before the process restarted; None when it has not tried.
+/// Returns why Tarantool could not read the storage before the process restarted; None if that did not happen.
 pub fn unreadable() -> Option<&'static str> {
     UNREADABLE.get().map(String::as_str)
 }
@@ -138,10 +140,10 @@ fn watch_exit() {
     }
 }
 
-/// Has `SIGTERM` noted before Tarantool hears of it.
+/// Installs a handler that records `SIGTERM` and then passes it on to Tarantool.
 fn note_termination() {
-    // SAFETY: the structures live on this stack, and 0 is a value of all their fields. The handler is set up after what
-    // it passes signals on to is known.
+    // SAFETY: the structures live on this stack, and zero is valid for all their fields. The handler is installed after
+    // the previous one has been saved.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         if libc::sigaction(libc::SIGTERM, std::ptr::null(), &raw mut action) == 0 && ON_TERMINATE.set(action).is_ok() {
@@ -183,7 +185,7 @@ extern "C" fn at_exit(status: c_int, _: *mut c_void) {
                 begin_again();
                 return;
             }
-            // SAFETY: only waits, on a thread that has ended its work.
+            // SAFETY: only sleeps, on a thread that has finished its work.
             unsafe { libc::usleep(left.as_micros() as u32) };
         }
     }
@@ -191,17 +193,17 @@ extern "C" fn at_exit(status: c_int, _: *mut c_void) {
 
 fn begin_again_if_unreadable() {
     let Some(reason) = super::error::unreadable_storage().filter(|_| unreadable().is_none()) else { return };
-    // SAFETY: the process has no work left that could read its environment.
+    // SAFETY: nothing that could read the environment is still running.
     unsafe { std::env::set_var(UNREADABLE_VARIABLE, reason) };
     begin_again();
 }
 
-/// Marks every file but the three standard ones to be closed by `execv`.
+/// Marks every file descriptor except the three standard ones to be closed by `execv`.
 fn close_on_exec() -> Option<()> {
     for entry in std::fs::read_dir("/proc/self/fd").ok()? {
         let number: i32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
         if number > 2 {
-            // SAFETY: sets a flag of a descriptor; for one that is closed meanwhile it returns an error, which is fine.
+            // SAFETY: sets a descriptor flag; it fails harmlessly if the descriptor has been closed.
             unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
         }
     }

@@ -1,15 +1,14 @@
-//! Threads that compute for long offer the processor to others again and again, whatever they are at: workers always,
-//! the tx thread while Tarantool reads its files in one step at a start.
+//! Makes CPU-bound threads yield the processor regularly: worker threads always, and the tx thread while Tarantool
+//! reads its files at startup.
 //!
-//! A step of a query may compute for long without a system call: the side of a join that becomes a table, a sort, a
-//! window. Where processors are few, a kernel lets a thread that it owes some time finish its turn, up to the next tick
-//! of 4 ms, whichever thread woke up meanwhile; with that one waits every request of the instance. So a thread yields
-//! when it has asked the tx thread for something, and each has a timer, whose signal makes it yield when it has not
-//! done so since the last one.
+//! A query step, such as building a hash table, a sort or a window, may compute for a long time without a system call.
+//! With few processors, the kernel may let such a thread run until the next 4 ms tick even though the tx thread has
+//! woken up, which delays every request of the instance. So a thread yields after each request to the tx thread, and
+//! each thread has a timer whose signal makes it yield if it has not done so since the previous signal.
 //!
-//! A timer runs while its thread has something to do, and once more: the handler stops it when it finds the thread
-//! parked. Threads that park and wake by the microsecond pay for a flag, and those that yield by themselves for a
-//! signal now and then.
+//! The timer runs while its thread is busy, and fires once more: the handler stops it when it finds the thread parked.
+//! Threads that park and wake every few microseconds only pay for setting a flag, and threads that yield by themselves
+//! for an occasional signal.
 
 use super::{clock, symbols};
 use std::cell::OnceCell;
@@ -17,57 +16,57 @@ use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, compiler_fence};
 
-/// The signal of the timers, and of the supervisor. Tarantool 2.11 and later have a handler for it, by which an operator
-/// interrupts a long request; it still gets the signals that are not ours.
+/// The signal used by the timers and the watchdog. Tarantool 2.11 and later handle it to let an operator interrupt a
+/// long request, so signals that are not ours are passed on.
 const SIGNAL: libc::c_int = libc::SIGURG;
-/// How often a thread is interrupted that does not yield by itself, and how often it is looked whether one does.
+/// The timer interval for a thread that does not yield by itself, and for a thread that does.
 const TURN_NS: i64 = 300_000;
 const LOOK_NS: i64 = 2_000_000;
-/// A thread keeps the processor for as much time of its own between two yields,
+/// The minimum CPU time that a thread uses between two yields.
 const OWN_TURN_NS: u64 = 200_000;
-/// and for this part of the time that the last yield took from it: the scheduler lets those that yield wait for more
-/// than their turn, and where others never rest a thread that yields all the time would hardly run at all.
+/// A thread also runs for at least its last wait divided by this. The scheduler penalizes threads that yield, so on a
+/// busy machine a thread that yields all the time would hardly run.
 const AWAY_PER_OWN_TURN: u64 = 4;
 
-/// The turns of one thread. They stay as long as the process: a signal may be on its way.
+/// The yield timer of one thread. It is never freed, because a signal may be pending.
 struct Turns {
-    /// The thread's timer; None where one can not be made: then the thread yields only when it asks for something.
+    /// None if the timer could not be created; the thread then yields only after requests to the tx thread.
     timer: Option<libc::timer_t>,
     is_parked: AtomicBool,
     /// How often the timer fires; 0 when it does not run.
     interval_ns: AtomicI64,
     /// Whether the thread has yielded since the last signal.
     has_yielded: AtomicBool,
-    /// Processor time of the thread from which on it may yield again.
+    /// The thread's CPU time at which it may yield again.
     next_cpu_ns: AtomicU64,
 }
 
-// SAFETY: the timer is a number of the process, which any thread may name.
+// SAFETY: the timer is a process-wide id that any thread may use.
 unsafe impl Sync for Turns {}
 
 thread_local! {
     static TURNS: OnceCell<&'static Turns> = const { OnceCell::new() };
 }
 
-/// The calling thread has something to do again.
+/// Marks the calling thread as busy and starts its timer.
 pub fn unpark() {
     let turns = TURNS.with(|turns| *turns.get_or_init(Turns::of_this_thread));
     turns.is_parked.store(false, Ordering::Relaxed);
-    // The handler runs on this thread between two instructions, so their order is all that counts.
+    // The handler runs on this same thread, so only the order of instructions matters.
     compiler_fence(Ordering::SeqCst);
     if turns.interval_ns.load(Ordering::Relaxed) == 0 {
         turns.set_interval(LOOK_NS);
     }
 }
 
-/// The calling thread is about to wait.
+/// Marks the calling thread as idle, just before it waits.
 pub fn park() {
     if let Some(turns) = TURNS.with(|turns| turns.get().copied()) {
         turns.is_parked.store(true, Ordering::Relaxed);
     }
 }
 
-/// Computes for long, in one piece.
+/// Runs a long computation with a timer that makes the thread yield regularly.
 pub fn giving_way<T>(compute: impl FnOnce() -> T) -> T {
     struct Meanwhile(&'static Turns);
     impl Drop for Meanwhile {
@@ -75,12 +74,12 @@ pub fn giving_way<T>(compute: impl FnOnce() -> T) -> T {
             self.0.end();
         }
     }
-    let meanwhile = Meanwhile(Turns::of_this_thread());
-    meanwhile.0.set_interval(LOOK_NS);
+    let guard = Meanwhile(Turns::of_this_thread());
+    guard.0.set_interval(LOOK_NS);
     compute()
 }
 
-/// Lets others run that wait for this processor, if this thread has had it for a while.
+/// Yields the processor if this thread has used enough CPU time since its last yield.
 pub fn give_way() {
     if let Some(turns) = TURNS.with(|turns| turns.get().copied())
         && turns.offer()
@@ -99,8 +98,8 @@ impl Turns {
             has_yielded: AtomicBool::new(false),
             next_cpu_ns: AtomicU64::new(0),
         }));
-        // SAFETY: the structures live on this stack, and 0 is a value of all their fields. The handler gets a pointer
-        // to what is never freed, and shared from here on.
+        // SAFETY: the structures live on this stack, and zero is valid for all their fields. The handler gets a pointer
+        // to memory that is never freed and only shared from here on.
         unsafe {
             let mut event: libc::sigevent = std::mem::zeroed();
             event.sigev_notify = libc::SIGEV_THREAD_ID;
@@ -118,8 +117,7 @@ impl Turns {
         }
     }
 
-    /// Yields if the thread has used enough processor time since the last time; returns whether it did. Allowed in a
-    /// handler.
+    /// Yields if the thread has used enough CPU time since its last yield; returns whether it did. Async-signal-safe.
     fn offer(&self) -> bool {
         if cpu_ns() < self.next_cpu_ns.load(Ordering::Relaxed) {
             return false;
@@ -133,17 +131,17 @@ impl Turns {
         true
     }
 
-    /// Does away with the timer. A signal that is on its way finds nothing to do.
+    /// Deletes the timer. A pending signal then has no effect.
     fn end(&self) {
         let Some(timer) = self.timer else { return };
         self.is_parked.store(true, Ordering::Relaxed);
         self.interval_ns.store(0, Ordering::Relaxed);
         compiler_fence(Ordering::SeqCst);
-        // SAFETY: a timer of this thread that nothing names from here on.
+        // SAFETY: a timer of this thread that is not used again.
         unsafe { libc::timer_delete(timer) };
     }
 
-    /// Lets the timer fire at each interval from now on; 0 stops it. Allowed in a handler.
+    /// Sets the timer's interval; 0 stops it. Async-signal-safe.
     fn set_interval(&self, ns: i64) {
         let Some(timer) = self.timer else { return };
         if self.interval_ns.swap(ns, Ordering::Relaxed) == ns {
@@ -151,7 +149,7 @@ impl Turns {
         }
         let interval = libc::timespec { tv_sec: 0, tv_nsec: ns };
         let times = libc::itimerspec { it_interval: interval, it_value: interval };
-        // SAFETY: a timer that is there, and times on this stack.
+        // SAFETY: the timer exists, and `times` is on this stack.
         unsafe { libc::timer_settime(timer, 0, &raw const times, ptr::null_mut()) };
     }
 }
@@ -159,7 +157,7 @@ impl Turns {
 /// Processor time of the calling thread.
 fn cpu_ns() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: writes to a structure on this stack; the clock is there on every Linux.
+    // SAFETY: writes to a structure on this stack; every Linux has this clock.
     unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
@@ -179,13 +177,13 @@ pub(super) fn install_handler() {
     });
 }
 
-/// Has `supervisor::on_signal` run on the tx thread. The signal is a queued one, because Tarantool sends plain ones to
-/// that thread itself.
+/// Runs `watchdog::on_signal` on the tx thread. It uses a queued signal with a marker, because Tarantool itself sends
+/// plain ones to that thread.
 ///
 /// # Safety
 /// The thread is alive.
 pub(super) unsafe fn signal_supervisor(tx: libc::pthread_t) {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { libc::pthread_sigqueue(tx, SIGNAL, libc::sigval { sival_ptr: supervisor_mark() }) };
 }
 
@@ -211,8 +209,8 @@ unsafe fn call_previous_handler(signal: libc::c_int, info: *mut libc::siginfo_t,
 
 /// Makes system calls only, and leaves `errno` as it is.
 extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
-    // SAFETY: the kernel hands over a valid structure. The value of a timer's signal is the pointer that the timer was
-    // made with; signals that a process sends have another code.
+    // SAFETY: the kernel passes a valid structure. A timer's signal carries the pointer that the timer was created
+    // with; signals sent by a process have another code.
     unsafe {
         let errno = libc::__errno_location();
         let before = *errno;

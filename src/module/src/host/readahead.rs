@@ -1,12 +1,11 @@
-//! Reads memory ahead of an iteration over a memtx tree, so that a scan does not wait for one tuple after the other.
+//! Prefetches tuples during a scan of a memtx tree, so that the scan does not stall on one cache miss after another.
 //!
-//! Tuples lie in memory in the order of their insertion, so a walk in the order of the keys misses the caches at each
-//! of them, and Tarantool touches each in turn. A leaf of the tree lists some thirty tuples: asking for the tuples of
-//! the next leaf while those of this one are copied makes most of these misses overlap.
+//! Tuples are stored in insertion order, so a scan in key order misses the cache on each of them. A leaf lists about
+//! thirty tuples: prefetching the upcoming ones while the current one is copied makes most of the misses overlap.
 //!
-//! Tarantool offers no function for that, so this module reads its structures where this build has them. `enable` first
-//! compares what it reads with what Tarantool's own iteration returns, by reads that can not fault; where the two
-//! differ, scans go on without looking ahead. Nothing but prefetches comes of what is read.
+//! Tarantool has no API for this, so the module reads its private structures. `enable` first checks the layout against
+//! Tarantool's own iteration, with reads that cannot fault; if they differ, scans run without prefetching. The values
+//! that are read are used only for prefetches.
 
 use super::layout::TREES;
 use super::peek::{Memory, Trusted, Untrusted};
@@ -15,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Offsets in a leaf, in bytes: they are the same in all versions.
 mod place {
-    /// Its kind, how many tuples it has, the number of the leaf behind it, and pairs of a tuple and a hint.
+    /// The block kind, the tuple count, the number of the next leaf, and pairs of a tuple pointer and a hint.
     pub const KIND: usize = 0x00;
     pub const LEN: usize = 0x02;
     pub const BEHIND: usize = 0x04;
@@ -24,21 +23,21 @@ mod place {
 }
 
 const KIND_LEAF: u16 = 4;
-/// No leaf has more: a block has 512 bytes.
+/// The most tuples that fit in a block of 512 bytes.
 const LEN_MAX: u16 = 31;
 const NO_BLOCK: u32 = u32::MAX;
 /// A space that every instance has, with more keys than fit one leaf.
 const SPACE_OF_INDEXES: Space = Space(288);
 const CACHE_LINE: usize = 64;
 
-/// Tarantool's function that goes to the next tuple of a tree; 0 until `enable` has found it.
+/// The address of Tarantool's function that advances a tree iterator; 0 until `enable` has found it.
 static TREE_NEXT: AtomicUsize = AtomicUsize::new(0);
 
-/// Which of the known layouts Tarantool has. What reads trees is compiled for each (`T`), so that offsets are constants:
-/// it runs once for each tuple of a scan.
+/// The index in `TREES` of this Tarantool's layout. The reading code runs for each tuple of a scan, so it is compiled
+/// for each layout (`T`) with constant offsets.
 static LAYOUT: AtomicUsize = AtomicUsize::new(0);
 
-/// Where an iterator stands.
+/// The position of an iterator in its tree.
 struct Standing {
     index: usize,
     leaf: u32,
@@ -46,22 +45,22 @@ struct Standing {
 }
 
 impl Standing {
-    /// Where an iterator stands; None when it is at the end, or reads an older version of its tree.
+    /// Reads an iterator's position; None when it is at the end, or reads an older version of its tree.
     ///
     /// # Safety
     /// As `Memory::read`, for an iterator.
     #[inline]
     unsafe fn of<M: Memory, const T: usize>(memory: &M, iterator: usize) -> Option<Standing> {
-        // SAFETY: by the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe {
             let tree = &TREES[T];
             let view: usize = tree.view.map_or(Some(0), |view| memory.read(iterator + view))?;
-            let standing = Standing {
+            let cursor = Standing {
                 index: memory.read(iterator + tree.index)?,
                 leaf: memory.read(iterator + tree.leaf)?,
                 position: memory.read(iterator + tree.position)?,
             };
-            (view == 0 && standing.leaf != NO_BLOCK).then_some(standing)
+            (view == 0 && cursor.leaf != NO_BLOCK).then_some(cursor)
         }
     }
 }
@@ -72,7 +71,7 @@ impl Standing {
 /// As `Memory::read`, for a memtx tree and a block of it.
 #[inline]
 unsafe fn block<M: Memory, const T: usize>(memory: &M, index: usize, number: u32) -> Option<usize> {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         let tree = &TREES[T];
         let root: usize = memory.read(index + tree.root)?;
@@ -86,13 +85,13 @@ unsafe fn block<M: Memory, const T: usize>(memory: &M, index: usize, number: u32
     }
 }
 
-/// A leaf: how many tuples it has, and which leaf is behind it.
+/// Returns a leaf's tuple count and the number of the next leaf.
 ///
 /// # Safety
 /// As `Memory::read`, for a block.
 #[inline]
 unsafe fn leaf<M: Memory>(memory: &M, address: usize) -> Option<(u16, u32)> {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         let kind: u16 = memory.read(address + place::KIND)?;
         let len: u16 = memory.read(address + place::LEN)?;
@@ -100,8 +99,7 @@ unsafe fn leaf<M: Memory>(memory: &M, address: usize) -> Option<(u16, u32)> {
     }
 }
 
-/// Finds out whether this build of Tarantool has its trees where this module expects them. Needs `box.cfg`. Returns
-/// whether scans look ahead from now on.
+/// Detects the tree layout of this Tarantool build. Needs `box.cfg`. Returns whether prefetching is enabled.
 pub fn enable() -> bool {
     let walks: [fn() -> Option<usize>; TREES.len()] = [verify::<0>, verify::<1>, verify::<2>];
     let known = walks.iter().enumerate().filter(|_| cfg!(target_arch = "x86_64"));
@@ -112,8 +110,8 @@ pub fn enable() -> bool {
     found.is_some()
 }
 
-/// Walks a space by Tarantool's functions and by reading the tree, and returns the function that goes to the next tuple
-/// when both walks see the same.
+/// Scans a space both through Tarantool's API and by reading the tree. If the two agree, returns the address of the
+/// function that advances the iterator.
 fn verify<const T: usize>() -> Option<usize> {
     let mut walk = SPACE_OF_INDEXES.iterate(0, IteratorKind::Ge, &[0x90]).ok()?;
     let mut function = None;
@@ -121,35 +119,35 @@ fn verify<const T: usize>() -> Option<usize> {
     let mut crossings = 0;
     while let Some(tuple) = walk.next_tuple().ok()? {
         let iterator = walk.address();
-        // SAFETY: these reads can not fault, and nothing is done with what they return but to compare it.
+        // SAFETY: these reads cannot fault, and their results are only compared.
         unsafe {
             let next: usize = Untrusted.read(iterator + TREES[T].next)?;
-            let standing = Standing::of::<_, T>(&Untrusted, iterator)?;
-            let address = block::<_, T>(&Untrusted, standing.index, standing.leaf)?;
-            let (len, behind) = leaf(&Untrusted, address)?;
-            let at = address + place::TUPLES + usize::from(standing.position) * place::TUPLE_STEP;
+            let cursor = Standing::of::<_, T>(&Untrusted, iterator)?;
+            let address = block::<_, T>(&Untrusted, cursor.index, cursor.leaf)?;
+            let (len, next_leaf) = leaf(&Untrusted, address)?;
+            let at = address + place::TUPLES + usize::from(cursor.position) * place::TUPLE_STEP;
             let is_same = Untrusted.read::<usize>(at)? == tuple.as_ptr() as usize;
-            if standing.position >= len || !is_same || *function.get_or_insert(next) != next {
+            if cursor.position >= len || !is_same || *function.get_or_insert(next) != next {
                 return None;
             }
             if let Some((number, expected)) = last
-                && number != standing.leaf
+                && number != cursor.leaf
             {
-                if expected != standing.leaf {
+                if expected != cursor.leaf {
                     return None;
                 }
                 crossings += 1;
             }
-            last = Some((standing.leaf, behind));
+            last = Some((cursor.leaf, next_leaf));
         }
     }
     function.filter(|_| crossings > 0)
 }
 
-/// How many tuples ahead of the iteration memory is asked for: about as many misses as a core keeps under way.
+/// The prefetch distance in tuples: about the number of cache misses that a core can have in flight.
 const DISTANCE: u16 = 16;
 
-/// Asks for the memory of the tuple that the iteration reaches `DISTANCE` tuples from now.
+/// Prefetches the tuple that the scan will reach `DISTANCE` tuples from now.
 ///
 /// # Safety
 /// `iterator` is one of Tarantool's that returned a tuple just now, and the fiber has not yielded since.
@@ -159,7 +157,7 @@ pub unsafe fn look_ahead(iterator: usize) {
     if tree_next == 0 {
         return;
     }
-    // SAFETY: by the caller's promise; `enable` has verified this layout.
+    // SAFETY: guaranteed by the caller; `enable` has verified this layout.
     unsafe {
         match LAYOUT.load(Ordering::Relaxed) {
             0 => look_ahead_in_tree::<0>(iterator, tree_next),
@@ -173,26 +171,27 @@ pub unsafe fn look_ahead(iterator: usize) {
 /// As `look_ahead`, where trees have the layout `T`.
 #[inline]
 unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) -> Option<()> {
-    // SAFETY: every iterator of Tarantool has this function, and only one of a memtx tree has this one; its index and
-    // tree are alive because it returned a tuple; the blocks are those that the tree lists now.
+    // SAFETY: every Tarantool iterator has this field, and only in a memtx tree iterator does it equal `tree_next`. The
+    // index and tree are alive because the iterator has just returned a tuple; the blocks are those that the tree lists
+    // now.
     unsafe {
         if Trusted.read(iterator + TREES[T].next) != Some(tree_next) {
             return None;
         }
-        let standing = Standing::of::<_, T>(&Trusted, iterator)?;
-        let here = block::<_, T>(&Trusted, standing.index, standing.leaf)?;
-        let (len, behind) = leaf(&Trusted, here)?;
-        let ahead = standing.position.checked_add(DISTANCE)?;
+        let cursor = Standing::of::<_, T>(&Trusted, iterator)?;
+        let here = block::<_, T>(&Trusted, cursor.index, cursor.leaf)?;
+        let (len, next_leaf) = leaf(&Trusted, here)?;
+        let ahead = cursor.position.checked_add(DISTANCE)?;
         if ahead < len {
             return prefetch_tuple(here, ahead);
         }
-        if behind == NO_BLOCK {
+        if next_leaf == NO_BLOCK {
             return None;
         }
-        let next = block::<_, T>(&Trusted, standing.index, behind)?;
+        let next = block::<_, T>(&Trusted, cursor.index, next_leaf)?;
         let (next_len, after) = leaf(&Trusted, next)?;
         if ahead == len && after != NO_BLOCK {
-            prefetch(block::<_, T>(&Trusted, standing.index, after)?, LEAF_BYTES);
+            prefetch(block::<_, T>(&Trusted, cursor.index, after)?, LEAF_BYTES);
         }
         let ahead = ahead - len;
         if ahead < next_len { prefetch_tuple(next, ahead) } else { None }
@@ -208,7 +207,7 @@ const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 #[inline]
 unsafe fn prefetch_tuple(leaf: usize, position: u16) -> Option<()> {
     let at = leaf + place::TUPLES + usize::from(position) * place::TUPLE_STEP;
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     prefetch(unsafe { Trusted.read(at)? }, TUPLE_BYTES);
     Some(())
 }

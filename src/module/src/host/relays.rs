@@ -1,26 +1,27 @@
-//! How far this instance's own rows are: written here, and acknowledged by the members that follow it.
+//! Fast reads of replication progress: the LSN that this instance has written, and the LSN that each follower has
+//! acknowledged.
 //!
-//! Tarantool tells that only through Lua, in tens of microseconds. This module calls Tarantool's functions for a
-//! member's relay and reads its vector clock, at offsets that `enable` compares with what Lua says, by reads that can
-//! not fault. Until then, and where they differ, it returns nothing and its callers ask Lua.
+//! Tarantool exposes these only through Lua, which takes tens of microseconds. This module reads the vector clocks of
+//! Tarantool's relays directly, at offsets that `enable` checks against Lua with reads that cannot fault. Before that,
+//! or if the check fails, it returns nothing and callers fall back to Lua.
 
 use super::layout;
 use super::peek::{Memory, Trusted, Untrusted};
 use super::symbols;
 use std::cell::Cell;
 
-/// Offsets in a vector clock, in bytes: the set of numbers that it has, and their positions.
+/// Byte offsets in a vector clock: the bitmap of replica ids, and the array of their LSNs.
 mod place {
     pub const NUMBERS: usize = 0x00;
     pub const POSITIONS: usize = 0x10;
 }
 
-/// Numbers of members are below it.
+/// Replica ids are less than this.
 const MEMBERS_MAX: u32 = 32;
 const RELAY_FOLLOWS: i32 = 1;
 
 thread_local! {
-    /// Where a member has its relay; None until that is verified.
+    /// The offset of the relay pointer in `struct replica`; None until it is verified.
     static RELAY: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
@@ -29,7 +30,7 @@ thread_local! {
 /// # Safety
 /// As `Memory::read`, for a vector clock.
 unsafe fn component<M: Memory>(memory: &M, clock: usize, id: u32) -> Option<u64> {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         let numbers: u32 = memory.read(clock + place::NUMBERS)?;
         match numbers & (1 << id) {
@@ -39,8 +40,8 @@ unsafe fn component<M: Memory>(memory: &M, clock: usize, id: u32) -> Option<u64>
     }
 }
 
-/// Compares this instance's clock with what Lua says, and looks for the relay of a member. Needs `box.cfg`. Returns
-/// whether positions are read from now on.
+/// Checks the vector clock layout against Lua and finds the offset of the relay. Needs `box.cfg`. Returns whether
+/// direct reads are enabled.
 pub fn enable() -> bool {
     let mut known = layout::RELAYS.iter().copied().filter(|_| cfg!(target_pointer_width = "64"));
     RELAY.set(known.find(|place| verify(*place).is_some()));
@@ -50,7 +51,7 @@ pub fn enable() -> bool {
 fn verify(place: usize) -> Option<()> {
     let code = "local id = ... return box.info.vclock[id] or 0";
     let clock = tlua::LuaFunction::load(tarantool::lua_state(), code).ok()?;
-    // SAFETY: variables and functions of Tarantool; reads that can not fault.
+    // SAFETY: variables and functions of Tarantool; reads that cannot fault.
     unsafe {
         let me = symbols::instance_id();
         for id in 0..MEMBERS_MAX {
@@ -63,8 +64,8 @@ fn verify(place: usize) -> Option<()> {
         if me >= MEMBERS_MAX || member.is_null() {
             return None;
         }
-        // The instance has a relay to itself, which never runs; all of it up to its clock must be there. It names its
-        // member, as nothing else does that could be in this place.
+        // The instance has a relay to itself, which never runs. It must be readable up to its clock and point back to
+        // its replica, which no other structure that could be at this offset does.
         let relay: usize = Untrusted.read(member as usize + place)?;
         let clock = symbols::relay_vclock(relay as *const _) as usize;
         let _: u64 = Untrusted.read(clock + place::POSITIONS + MEMBERS_MAX as usize * size_of::<u64>())?;
@@ -74,13 +75,13 @@ fn verify(place: usize) -> Option<()> {
     }
 }
 
-/// How many rows this instance has written of its own; None where that can not be read.
+/// Returns the LSN of this instance's own writes; None when direct reads are disabled.
 pub fn written() -> Option<u64> {
     // SAFETY: the offsets were verified; the clock lives as long as the process.
     unsafe { component(&Trusted, RELAY.get().map(|_| symbols::box_vclock())?, symbols::instance_id()) }
 }
 
-/// How many of them the member with this number has in its own log; 0 while it does not follow this instance.
+/// Returns this instance's LSN as acknowledged by the replica `id`; 0 while that replica does not follow this instance.
 pub fn acknowledged(id: u32) -> u64 {
     let Some(place) = RELAY.get().filter(|_| id < MEMBERS_MAX) else { return 0 };
     // SAFETY: as above; a member that Tarantool returns is alive, and so is its relay.

@@ -1,11 +1,11 @@
-//! How a C procedure's answer looks to the client.
+//! Makes the reply of a C procedure look like that of a Lua function.
 //!
-//! Tarantool 2.6 wraps what a C procedure returns into one more array, so that a client would see `[[value]]` where a Lua
-//! function gives `[value]`. Functions must look the same from everywhere, so the port that collects an answer gets a
-//! method table in which the wrapping method is replaced by its older sibling, which does not wrap.
+//! Tarantool 2.6 wraps the result of a C procedure in an extra array, so a client would see `[[value]]` where a Lua
+//! function gives `[value]`. To avoid that, the port that collects the reply gets a method table in which the wrapping
+//! method is replaced by its older variant, which does not wrap.
 //!
-//! The layout is checked once against symbols that Tarantool exports. Later versions export none of them and do not wrap,
-//! as `setup.lua` asks them to.
+//! The layout is checked once against symbols that Tarantool exports. Later versions export none of them, and
+//! `setup.lua` configures them not to wrap.
 
 use super::symbols::exported;
 use std::ffi::c_void;
@@ -26,7 +26,7 @@ fn own_methods() -> Option<usize> {
     *OWN.get_or_init(|| exported(c"port_c_vtab"))
 }
 
-/// What Tarantool passes as a call's context, and the beginning of what that points to.
+/// The context that Tarantool passes to a call, and the first field of the port that it points to.
 #[repr(C)]
 struct Context {
     port: *mut Port,
@@ -37,11 +37,11 @@ struct Port {
     methods: *const c_void,
 }
 
-/// The method table that does not wrap; None when Tarantool's is not the one we know.
+/// Returns the method table that does not wrap; None when Tarantool's table has an unknown layout.
 fn flat_methods() -> Option<&'static Methods> {
     static FLAT: OnceLock<Option<Methods>> = OnceLock::new();
     FLAT.get_or_init(|| {
-        // SAFETY: a constant table of Tarantool, at least as large as the exported symbols let it be seen to be.
+        // SAFETY: a constant table of Tarantool, which has at least this size in the versions that export it.
         let mut methods = unsafe { *(own_methods()? as *const Methods) };
         let is_known = exported(c"port_c_dump_lua") == Some(methods[DUMP_LUA])
             && exported(c"port_c_get_vdbemem") == Some(methods[GET_VDBEMEM]);
@@ -51,14 +51,14 @@ fn flat_methods() -> Option<&'static Methods> {
     .as_ref()
 }
 
-/// Makes the answer of this call arrive unwrapped.
+/// Makes the reply to this call arrive without the extra array.
 ///
 /// # Safety
 /// `context` is that of a call which is still running.
 pub unsafe fn unwrap(context: *mut BoxFunctionCtx) {
     let Some(flat) = flat_methods() else { return };
-    // SAFETY: the context begins with a pointer to the port and the port with one to its methods; that they are those
-    // of a C procedure is checked before they are replaced by a table of the same layout that lives forever.
+    // SAFETY: the context begins with a pointer to the port, and the port with a pointer to its methods. These are
+    // checked to be a C procedure's before they are replaced by a static table of the same layout.
     unsafe {
         let port = (*context.cast::<Context>()).port;
         if Some((*port).methods as usize) == own_methods() {

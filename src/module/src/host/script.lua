@@ -1,4 +1,4 @@
--- What all programs of users have in common.
+-- Helpers shared by all users' programs: errors, arguments and results.
 local core = require('picodata.core')
 local ffi = require('ffi')
 local json = require('json')
@@ -6,12 +6,12 @@ local msgpack = require('msgpack')
 
 local script = {}
 
--- The JIT makes wrong code of the steps of `fun.chain`: https://github.com/tarantool/tarantool/issues/10746
+-- The JIT miscompiles the steps of `fun.chain`: https://github.com/tarantool/tarantool/issues/10746
 jit.off(require('fun').chain({}).gen)
 
 local RETRY_AFTER_S_MAX = 365 * 86400
 
---- What was raised, as {code, message, milliseconds until the next attempt or -1, whether to give up}. The code is a
+--- Encodes an error as {code, message, milliseconds until the next attempt or -1, whether to give up}. The code is a
 --- number or a name.
 function script.describe(failure)
     if ffi.istype('struct error', failure) then
@@ -47,12 +47,12 @@ end
 function script.pack(result)
     local is_packed, bytes = pcall(msgpack.encode, result)
     if not is_packed then
-        error('what it returned can not be packed: ' .. tostring(bytes), 0)
+        error('its result cannot be encoded as MessagePack: ' .. tostring(bytes), 0)
     end
     return bytes
 end
 
---- The function, refused within the transaction of a task.
+--- Wraps a function so that it raises an error inside a task's transaction.
 function script.outside_of_tasks(name, func)
     return function(...)
         core.check_outside_of_task(name)
@@ -60,7 +60,7 @@ function script.outside_of_tasks(name, func)
     end
 end
 
--- A handler that ended its transaction would part its effects from 'done'; it may do so through any library.
+-- A handler must not end its transaction, even through a library: its writes and the state 'done' commit together.
 for _, name in ipairs({'begin', 'commit', 'rollback'}) do
     rawset(box, name, script.outside_of_tasks('box.' .. name, box[name]))
 end

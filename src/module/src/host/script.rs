@@ -1,5 +1,5 @@
-//! Calls from Rust into the Lua that runs users' programs: compiled once, on a Lua thread from a pool, with whatever is
-//! raised coming back as an error.
+//! Calls from Rust into the embedded Lua scripts that run users' programs. A script is compiled once and called on a
+//! pooled Lua thread; anything that it raises is returned as an error.
 
 use super::lua::bytes_arg;
 use super::traceback;
@@ -14,7 +14,7 @@ unsafe extern "C-unwind" {
     fn luaL_loadbuffer(l: *mut lua_State, text: *const u8, len: usize, name: *const std::ffi::c_char) -> c_int;
 }
 
-/// A Lua text that returns a table of functions. It gets the tables of those that it uses as its arguments.
+/// A Lua chunk that returns a table of functions. It receives the tables of the scripts in `uses` as its arguments.
 pub struct Script {
     pub name: &'static CStr,
     pub source: &'static str,
@@ -37,11 +37,12 @@ impl<'a> From<&'a str> for Arg<'a> {
     }
 }
 
-/// An error from Lua. One of ours keeps its code; all others are `Procedure`, some with the application's own number.
+/// An error raised in Lua. A picodata error keeps its code; all others are `Procedure`, possibly with the application's
+/// own error number.
 #[derive(Clone, Debug)]
 pub struct Raised {
     pub error: Error,
-    /// What the handler of a task wants done about it.
+    /// The retry decision of a task handler.
     pub retry_after_ms: Option<u64>,
     pub gives_up: bool,
     /// The frames of users' code, until `with_traceback` moves them into the message.
@@ -49,7 +50,7 @@ pub struct Raised {
 }
 
 impl Raised {
-    /// Appends the traceback to the message, unless that has said it all, or the program has ended on purpose.
+    /// Appends the traceback to the message, unless the message already starts with it or the error was deliberate.
     pub fn with_traceback(mut self) -> Self {
         let traceback = std::mem::take(&mut self.traceback);
         let is_deliberate = self.retry_after_ms.is_some() || self.gives_up || self.error.own_number.is_some();
@@ -73,12 +74,12 @@ impl From<Raised> for Error {
 }
 
 thread_local! {
-    /// Lua threads that no call uses. The registry keeps them for good.
+    /// Idle Lua threads. The Lua registry keeps them alive forever.
     static IDLE: RefCell<Vec<*mut lua_State>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Script {
-    /// Calls a function with up to 12 arguments; returns the string that it returns, or no bytes. May yield.
+    /// Calls a function with up to 12 arguments. Returns its string result, or an empty vector. May yield.
     pub fn call(&self, function: &CStr, args: &[Arg<'_>]) -> Result<Vec<u8>, Raised> {
         let new = || std::mem::ManuallyDrop::new(tarantool::lua_state()).as_lua();
         let l = IDLE.with_borrow_mut(Vec::pop).unwrap_or_else(new);
@@ -132,7 +133,7 @@ impl Script {
 /// # Safety
 /// `l` is the running thread, and its stack has room for four more values.
 pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), Raised> {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         traceback::protected_call(l, arg_count).map_err(|traceback| {
             let top = lua::lua_gettop(l);
@@ -143,7 +144,7 @@ pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), 
     }
 }
 
-/// The error on top of the stack.
+/// Converts the Lua error on top of the stack.
 unsafe fn raised(l: *mut lua_State) -> Raised {
     // SAFETY: as in `call`.
     unsafe {
@@ -156,7 +157,9 @@ unsafe fn raised(l: *mut lua_State) -> Raised {
             lua::lua_pcall(l, 1, 1, 0) == 0
         };
         let described = bytes_arg(l, -1).filter(|_| is_described).and_then(|bytes| read_description(bytes).ok());
-        described.unwrap_or_else(|| Error::new(Code::Procedure, "it raised what can not be shown").into())
+        described.unwrap_or_else(|| {
+            Error::new(Code::Procedure, "the program raised a value that cannot be converted to a message").into()
+        })
     }
 }
 
@@ -176,7 +179,7 @@ fn read_description(bytes: &[u8]) -> Result<Raised> {
     Ok(Raised { retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()?, ..error.into() })
 }
 
-/// The memory that all Lua of this process uses, garbage included. A signal handler may ask.
+/// Returns the memory used by all Lua in this process, garbage included. Async-signal-safe.
 pub fn memory_bytes() -> usize {
     const COUNT_KIB: c_int = 3;
     unsafe extern "C" {

@@ -1,4 +1,5 @@
-//! The session that the running fiber works for: a client's connection, or a fiber of this instance's own.
+//! The Tarantool session of the running fiber, which is either a client's connection or an internal fiber, and the user
+//! that the fiber acts as.
 
 use super::{Space, fiber};
 use model::Result;
@@ -14,7 +15,7 @@ unsafe extern "C-unwind" {
     fn lua_tocfunction(l: *mut lua_State, index: c_int) -> Option<lua_CFunction>;
 }
 
-/// A function of `box.session` that returns a number, and a Lua thread of its own to call it on.
+/// A function of `box.session` that returns a number, and a dedicated Lua thread to call it on.
 #[derive(Clone, Copy)]
 struct Source {
     function: lua_CFunction,
@@ -25,20 +26,20 @@ thread_local! {
     static ID: Cell<Option<Source>> = const { Cell::new(None) };
     static USER: Cell<Option<Source>> = const { Cell::new(None) };
     static SOCKET: Cell<Option<Source>> = const { Cell::new(None) };
-    /// Users by the fibers that act for them, and how many there are.
+    /// The user that each fiber acts as, by fiber id, and the number of entries.
     static ACTING: RefCell<BTreeMap<usize, u32>> = const { RefCell::new(BTreeMap::new()) };
     static ACTING_COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Whom the running fiber acts for, if it is not its connection's user.
+/// Returns the user that the running fiber acts as, if that overrides the connection's user.
 #[inline]
 fn acting() -> Option<u32> {
     if ACTING_COUNT.get() == 0 { None } else { ACTING.with_borrow(|acting| acting.get(&fiber::id()).copied()) }
 }
 
-/// Runs `f` with the rights of a user or of another role, whoever the connection's user is.
+/// Runs `f` with the privileges of the given user or role instead of those of the connection's user.
 pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
-    /// Puts back who it was before, with a panic too: another fiber may have the same number later.
+    /// Restores the previous user, also after a panic: another fiber may get the same id later.
     struct Before(usize, Option<u32>);
     impl Drop for Before {
         fn drop(&mut self) {
@@ -65,8 +66,7 @@ pub fn is_acting() -> bool {
     acting().is_some()
 }
 
-/// The number of the session, as `box.session.id()`; 0 where Tarantool does not tell. On the tx thread, after
-/// `box.cfg`.
+/// Returns `box.session.id()`, or 0 if it is unavailable. Call on the tx thread, after `box.cfg`.
 pub fn id() -> u64 {
     ask(&ID, c"id").unwrap_or(0)
 }
@@ -81,9 +81,9 @@ pub fn socket() -> Option<u64> {
     ask(&SOCKET, c"fd").filter(|socket| *socket > 0)
 }
 
-/// The number of the user who logged in, as `box.session.uid()`, whatever the running function may do, or of the role
-/// that the fiber acts for: `admin`'s for this instance's own fibers, and `guest`'s where Tarantool does not tell. On the
-/// tx thread, after `box.cfg`.
+/// Returns the id of the role that the fiber acts as, or else of the logged-in user (`box.session.uid()`, which ignores
+/// setuid). That is `admin` for internal fibers, and `guest` if it is unavailable. Call on the tx thread, after
+/// `box.cfg`.
 #[inline]
 pub fn user() -> u32 {
     const GUEST: u64 = 0;
@@ -93,13 +93,13 @@ pub fn user() -> u32 {
     ask(&USER, c"uid").unwrap_or(GUEST) as u32
 }
 
-/// Whether a number in Tarantool is that of a user of the cluster: one that statements have made.
+/// Whether a Tarantool user id belongs to a cluster user, that is, a user created with SQL.
 #[inline]
 pub fn is_of_cluster(user: u32) -> bool {
     user >= ROLE_ID_FIRST && user.is_multiple_of(ROLE_ID_STEP)
 }
 
-/// Whether Tarantool still knows a user: a connection outlives the one that it was opened for.
+/// Whether the user still exists in Tarantool: a connection can outlive its user.
 ///
 /// Errors: Tarantool's.
 pub fn is_there(user: u32) -> Result<bool> {
@@ -111,9 +111,9 @@ pub fn is_there(user: u32) -> Result<bool> {
 }
 
 #[inline]
-fn ask(place: &'static std::thread::LocalKey<Cell<Option<Source>>>, name: &CStr) -> Option<u64> {
-    let source = place.get().or_else(|| find(name))?;
-    place.set(Some(source));
+fn ask(cache: &'static std::thread::LocalKey<Cell<Option<Source>>>, name: &CStr) -> Option<u64> {
+    let source = cache.get().or_else(|| find(name))?;
+    cache.set(Some(source));
     // SAFETY: the function leaves one number on the stack of a thread that nothing else uses, and does not yield.
     unsafe {
         (source.function)(source.thread);
@@ -125,8 +125,8 @@ fn ask(place: &'static std::thread::LocalKey<Cell<Option<Source>>>, name: &CStr)
 
 fn find(name: &CStr) -> Option<Source> {
     let l = tarantool::lua_state().as_lua();
-    // SAFETY: reads fields of tables that are there after `box.cfg`, and puts the stack back as it was. The registry
-    // keeps the thread.
+    // SAFETY: reads fields of tables that exist after `box.cfg`, and restores the stack. The registry keeps the thread
+    // alive.
     unsafe {
         let top = lua::lua_gettop(l);
         lua::lua_getglobal(l, c"box".as_ptr());

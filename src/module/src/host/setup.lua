@@ -1,5 +1,5 @@
--- What only Lua can do in Tarantool: box.cfg, users and privileges, our own spaces. Called by `start`, in this order:
--- `is_open`, `open_log`, `open`, then on a writable instance `create`.
+-- Operations that Tarantool offers only in Lua: box.cfg, users and privileges, system spaces, statistics. At startup
+-- `start` calls `is_open`, `open_log`, `open`, and then `create` on a writable instance.
 
 local digest = require('digest')
 local ffi = require('ffi')
@@ -12,9 +12,9 @@ local setup = {}
 
 local SERVICE_USER, REPLICATION_USER = 'pico_service', 'pico_replication'
 local ADMIN_ID, PUBLIC_ROLE_ID = 1, 2
---- Spaces with smaller numbers are Tarantool's own.
+--- Spaces with smaller ids belong to Tarantool.
 local USER_SPACE_ID_FIRST = 512
---- Spaces with larger numbers are applications' own.
+--- Spaces with larger ids belong to applications.
 local TABLE_IDS_END = 500000000
 local PICODATA_ERROR_FIRST = 20000
 
@@ -26,21 +26,21 @@ ffi.cdef [[
 local SQL_LIMIT_SQL_LENGTH = 1
 local CHECKPOINT_PAUSE_S = 1
 local SLICE_UNLIMITED_S = 100 * 365 * 86400
---- The log may always grow this much between two snapshots.
+--- The WAL may always grow by this much between two snapshots.
 local LOG_BYTES_MIN = 32 * 2 ^ 20
 
---- Whether the storage is open: until then Tarantool keeps a function in the place of its options.
+--- Whether the storage is open. Until then `box.cfg` is a function, not a table.
 function setup.is_open()
     return type(box.cfg) ~= 'function'
 end
 
---- Has the log go where it belongs before the storage is open, with `log` and `level` as in box.cfg.
+--- Opens the log before the storage is open, with `log` and `level` as in box.cfg.
 function setup.open_log(options)
     log.cfg(options)
 end
 
---- Closes Tarantool's own SQL: it sees only the rows of this instance, and `guest` may use it. No text is short enough
---- for it from here on, until the process ends.
+--- Disables Tarantool's own SQL, which sees only this instance's rows and is open to `guest`, by setting the maximum
+--- statement length to 0.
 local function close_sql()
     local is_closed, failure = pcall(function()
         ffi.C.sql_limit(ffi.C.sql_get(), SQL_LIMIT_SQL_LENGTH, 0)
@@ -59,9 +59,8 @@ local function uses_vinyl()
     return false
 end
 
---- A fiber that makes an index on vinyl waits for a checkpoint to end, and Tarantool before 2.11.4 does not say when it
---- has: the change of the schema, or all of a member's replication, would stand still. A fiber that is woken looks
---- again.
+--- Wakes vinyl index builds that wait for a checkpoint. Tarantool before 2.11.4 does not wake them when it ends, which
+--- would stall the schema change, or all replication to a member. A woken fiber rechecks its condition.
 local function wake_index_builds()
     for id, one in pairs(fiber.info()) do
         for _, frame in ipairs(one.backtrace or {}) do
@@ -86,7 +85,7 @@ local function file_bytes(path)
     return stat and stat.size or 0
 end
 
---- The bytes of the log that a start reads after the last snapshot.
+--- Returns the size of the WAL that a start replays after the last snapshot.
 local function log_bytes_to_replay()
     local signature, bytes = last_checkpoint(), 0
     for _, name in ipairs(fio.listdir(box.cfg.wal_dir)) do
@@ -97,12 +96,12 @@ local function log_bytes_to_replay()
     return bytes
 end
 
---- `checkpoint_wal_threshold` as this module left it; another value is the operator's, and stays.
+--- The `checkpoint_wal_threshold` that picodata last set. Any other value was set by an operator, and is kept.
 local own_threshold
 
---- Has the next snapshot made when the log is as large as the last one: that bounds the time of a start, and about
---- doubles what is written.
-local function bound_log()
+--- Triggers the next snapshot when the WAL is as large as the last snapshot. That limits the startup time, and about
+--- doubles the disk writes.
+local function limit_wal_size()
     local threshold = math.max(file_bytes(snapshot_path(last_checkpoint())), LOG_BYTES_MIN)
     if box.cfg.checkpoint_wal_threshold == own_threshold and threshold ~= own_threshold then
         own_threshold = threshold
@@ -110,7 +109,7 @@ local function bound_log()
     end
 end
 
---- Does what is due after each checkpoint, of whose end Tarantool does not tell.
+--- Runs the work that follows each checkpoint. It polls, because Tarantool has no trigger for that.
 local function watch_checkpoints()
     local was_underway, last = true, last_checkpoint()
     while true do
@@ -119,8 +118,8 @@ local function watch_checkpoints()
             wake_index_builds()
         end
         if signature ~= last then
-            -- box.cfg may have to wait for a change of replication, and that for an index build.
-            fiber.new(bound_log)
+            -- Use a new fiber: box.cfg may wait for a change of replication, which may wait for an index build.
+            fiber.new(limit_wal_size)
         end
         was_underway, last = is_underway, signature
         fiber.sleep(CHECKPOINT_PAUSE_S)
@@ -129,17 +128,17 @@ end
 
 local function start_checkpoints()
     own_threshold = box.cfg.checkpoint_wal_threshold
-    bound_log()
+    limit_wal_size()
     fiber.new(watch_checkpoints):name('pico_checkpoints')
-    -- Tarantool before 2.11.7 counts the log from 0 at each start, so restarts would let it grow without end.
+    -- Tarantool before 2.11.7 counts the WAL size from 0 at each start, so restarts would let it grow without limit.
     if log_bytes_to_replay() > own_threshold / 2 then
         fiber.new(box.snapshot):name('pico_snapshot')
     end
 end
 
---- Has `execute` of connectors answer with picodata's SQL, to whoever may call `picodata.sql`. Tarantool lets others
---- answer since 2.11.
-local function answer_sql()
+--- Routes connectors' `execute` requests to picodata's SQL, for users who may call `picodata.sql`. Tarantool allows
+--- such overrides since 2.11.
+local function override_execute()
     local core, msgpack = require('picodata.core'), require('msgpack')
     local types, may_call = box.iproto.type, require('picodata.grants').may_call
     box.iproto.override(types.EXECUTE, function(header, body)
@@ -148,7 +147,7 @@ local function answer_sql()
             local reason = "Execute access to function 'picodata.sql' is denied for user '%s'"
             box.error({code = box.error.ACCESS_DENIED, reason = reason:format(box.session.user())})
         end
-        -- As `picodata.sql` runs when it is called: users have no rights on the spaces of tables.
+        -- Run as admin, as `picodata.sql` does: users have no privileges on the spaces of tables.
         local answer = box.session.su('admin', core.execute, msgpack.encode(body))
         local reply = {request_type = types.OK, sync = header.sync, schema_version = box.internal.schema_version()}
         box.iproto.send(box.session.id(), reply, answer)
@@ -159,9 +158,9 @@ local function answer_sql()
     end)
 end
 
---- What Tarantool after 2.6 does in another way than this module expects, if it is not asked. `options` are box.cfg's.
-local function ask_newer_versions(options)
-    -- C functions answer with their results, not with an array of them. On 2.6 `reply.rs` sees to that.
+--- Configures Tarantool versions after 2.6 to behave as picodata expects. `options` are box.cfg's.
+local function configure_newer_versions(options)
+    -- C functions return their results without an extra array. On 2.6 `reply.rs` takes care of that.
     pcall(function() require('compat').c_func_iproto_multireturn = 'new' end)
     -- Tarantool 3 fails box operations after 1 s without a yield. The module bounds its own transactions, which must
     -- not fail on a slow machine, and `lua_busy_max_ms` bounds programs.
@@ -173,18 +172,18 @@ local function ask_newer_versions(options)
     end
 end
 
---- Opens the storage. `options` are box.cfg's own names; a failure is raised as Tarantool says it.
+--- Opens the storage. `options` use box.cfg's own names; Tarantool's errors are passed through.
 function setup.open(options)
-    -- The daemon reports each instance to Tarantool's makers. A build without it refuses the option.
+    -- Switch off Tarantool's telemetry. A build without it rejects the option.
     if box.internal.feedback_daemon ~= nil then
         options.feedback_enabled = false
     end
-    ask_newer_versions(options)
+    configure_newer_versions(options)
     box.cfg(options)
     start_checkpoints()
     -- No client is connected yet.
     if box.iproto ~= nil and box.iproto.override ~= nil then
-        answer_sql()
+        override_execute()
     else
         close_sql()
     end
@@ -195,8 +194,8 @@ function setup.configure(options)
     box.cfg(options)
 end
 
---- The password by which members follow one another. It stands in a URI, where the cluster's secret may have characters
---- that mean something else, or nothing: a digest takes its place then.
+--- Returns the password for replication. It goes into a URI, so a digest is used if the cluster secret has characters
+--- that do not survive URI parsing.
 local function replication_password(secret)
     local parsed = uri.parse(('%s:%s@localhost:1'):format(REPLICATION_USER, secret))
     if parsed ~= nil and parsed.password == secret and parsed.host == 'localhost' then
@@ -205,7 +204,7 @@ local function replication_password(secret)
     return digest.sha1_hex('picodata replication ' .. secret)
 end
 
---- Sets which members this instance follows: those at these addresses, if any.
+--- Sets the addresses of the members that this instance replicates from.
 function setup.follow(secret, addresses)
     local replication = {}
     for i, address in ipairs(addresses) do
@@ -214,7 +213,7 @@ function setup.follow(secret, addresses)
     box.cfg({replication = replication})
 end
 
---- The services of this instance that IPROTO clients may call, as C functions of the trampolines.
+--- Registers an endpoint as a C function, which IPROTO clients call through its trampoline.
 local function create_function(name, user)
     if not box.schema.func.exists(name) then
         box.schema.func.create(name, {language = 'C', setuid = true})
@@ -224,28 +223,28 @@ local function create_function(name, user)
     end
 end
 
---- What Tarantool gives to every user, by the role `public`, is taken away, but for what a connector reads when it
---- connects: the function `LUA` runs any code as `admin`.
+--- Revokes the default grants of the role `public`, except for the views that connectors read when they connect. In
+--- particular, the function `LUA` would run any code as `admin`.
 local function close_public_role()
     local needed = {_vspace = true, _vindex = true, _vcollation = true, _vspace_sequence = true}
     local functions = {LUA = true, ['box.schema.user.info'] = true}
     for _, right in ipairs(box.space._priv:select(PUBLIC_ROLE_ID)) do
         local kind, id = right.object_type, right.object_id
-        local is_given_up = false
+        local must_revoke = false
         if kind == 'space' and id < USER_SPACE_ID_FIRST then
-            is_given_up = not needed[box.space._space:get(id).name]
+            must_revoke = not needed[box.space._space:get(id).name]
         elseif kind == 'function' then
             local func = box.space._func:get(id)
-            is_given_up = func.language == 'SQL_BUILTIN' or functions[func.name]
+            must_revoke = func.language == 'SQL_BUILTIN' or functions[func.name]
         end
-        if is_given_up then
+        if must_revoke then
             box.space._priv:delete({PUBLIC_ROLE_ID, kind, id})
         end
     end
 end
 
---- Has spaces that applications create without an id numbered far above the tables, which count up from 1024. Tarantool
---- 2.6 continues from a counter, later versions from the largest id in use.
+--- Makes spaces that applications create without an id get ids far above those of tables, which count up from 1024.
+--- Tarantool 2.6 continues from a counter, later versions from the largest id in use.
 local function reserve_table_ids()
     if box.space[TABLE_IDS_END] == nil then
         box.schema.space.create('_pico_table_ids_end', {id = TABLE_IDS_END})
@@ -256,8 +255,8 @@ local function reserve_table_ids()
     end
 end
 
---- Makes users, functions and our own spaces where they are missing. Runs on a writable instance; replicas receive
---- the result. `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
+--- Creates any missing users, functions and system spaces. Runs on a writable instance; replicas receive the result.
+--- `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
 --- spaces = {{id=, name=, is_local=, format=, parts=}, ...}.
 function setup.create(spec)
     box.begin()
@@ -289,8 +288,8 @@ function setup.create(spec)
     box.commit()
 end
 
---- Has Tarantool load the library of each package now. It copies a library to the temporary folder at the first call,
---- which would fail once that disk is full. The functions refuse to be called without arguments, or only read.
+--- Makes Tarantool load the library of each package now. It copies a library to the temporary folder on the first call,
+--- which would fail once that disk is full. The called functions only read, or reject a call without arguments.
 function setup.load_libraries()
     for _, name in ipairs({'options', 'crud.len', 'peer.batch', 'role.call', 'schedule.drop', 'task.get'}) do
         local func = box.func['picodata.' .. name]
@@ -302,8 +301,8 @@ function setup.load_libraries()
     end
 end
 
---- Wrong passwords by user and address: how many there were, and when the last. Two generations: the older one goes
---- when the other is full.
+--- Failed logins by user and address: their count and the time of the last. There are two generations; the older one is
+--- dropped when the newer is full.
 local failures, older_failures, failures_count = {}, {}, 0
 local FAILURES_FREE, FAILURES_MAX, FAILURE_S, DELAY_S_MAX = 5, 10000, 600, 30
 
@@ -312,8 +311,8 @@ local function recent_failures(key)
     return failure ~= nil and fiber.clock() - failure.at <= FAILURE_S and failure.count or 0
 end
 
---- For how long the next answer to a log-in has to wait: from the sixth wrong password on 1 s at first, and twice as
---- long each time. Nobody is locked out.
+--- Returns the delay of the next login response: 1 s from the sixth wrong password on, doubling each time. Nobody is
+--- locked out.
 local function delay_of(key)
     local count = recent_failures(key)
     return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), DELAY_S_MAX)
@@ -334,7 +333,7 @@ local function count_login(key, is_known)
     failures[key] = failure
 end
 
---- Answers that are being delayed, by user and address, and all of them. Each holds one of Tarantool's message slots.
+--- The number of delayed responses, by user and address, and in total. Each holds one of Tarantool's message slots.
 local delayed, delayed_count = {}, 0
 local DELAYED_OF_ONE_MAX, DELAYED_MAX = 32, 1000
 
@@ -347,10 +346,10 @@ local function sleep_in_slot(key, delay)
     end
 end
 
---- Called when Tarantool has compared a password: raises for those whom the catalog does not let in.
+--- Called after Tarantool has checked a password. Raises if the catalog rejects the login.
 local function on_login(name, is_known)
     local core, peer = require('picodata.core'), box.session.peer() or ''
-    -- An instance never waits for the mistakes of others at its address: the cluster would lose its connections.
+    -- Instances are never delayed by others' failures from the same address: the cluster would lose its connections.
     if is_known and (name == SERVICE_USER or name == REPLICATION_USER) then
         core.note_login(name, peer, 'yes')
         return
@@ -363,10 +362,10 @@ local function on_login(name, is_known)
         return box.space._user.index.name:get(name)
     end
     local user = box.session.su('admin', find)
-    -- Names that nobody has are one: they must not fill the notes.
+    -- All unknown names share one key, so that they cannot fill the table of failures.
     local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
     local delay = delay_of(key)
-    -- This applies to any password, so that an answer without a delay tells nothing about it.
+    -- This applies to any password, so that an immediate response reveals nothing about it.
     if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
         refuse('too many log-ins are waiting after wrong passwords: try again later')
     end
@@ -374,7 +373,7 @@ local function on_login(name, is_known)
     if delay > 0 then
         sleep_in_slot(key, delay)
         local now = box.session.su('admin', find)
-        -- Tarantool goes on with the user that it found before.
+        -- Tarantool continues with the user that it found before the delay.
         local is_same = now == nil and user == nil or now ~= nil and user ~= nil and now.id == user.id
             and now.auth['chap-sha1'] == user.auth['chap-sha1']
         if not is_same then
@@ -382,21 +381,21 @@ local function on_login(name, is_known)
         end
     end
     if is_known then
-        local is_let_in, reason = pcall(core.check_login, name, user.auth['chap-sha1'] or '')
-        if not is_let_in then
+        local is_accepted, reason = pcall(core.check_login, name, user.auth['chap-sha1'] or '')
+        if not is_accepted then
             refuse(reason)
         end
     end
     core.note_login(name, peer, is_known and 'yes' or 'no')
 end
 
---- The user and the address of the connection that the running fiber works for; nothing for other fibers.
+--- Returns the user and address of the running fiber's connection; nothing for other fibers.
 function setup.client()
     local address = box.session.peer()
     return address and {box.session.user(), address} or {}
 end
 
---- Tells the module whenever Tarantool's schema changed, by its own hand or by replication, and when the process ends.
+--- Installs the triggers for schema changes (local or replicated), truncations, logins and shutdown.
 function setup.watch_schema()
     local core = require('picodata.core')
     for _, name in ipairs({'_space', '_index', '_user', '_priv', '_func'}) do
@@ -417,18 +416,18 @@ function setup.watch_schema()
     end)
 end
 
---- How long Tarantool waits for shutdown triggers. Before 2.8 it has no limit.
+--- Sets how long Tarantool waits for shutdown triggers. Before 2.8 it has no limit.
 function setup.set_shutdown_timeout(seconds)
     if box.ctl.set_on_shutdown_timeout then
         box.ctl.set_on_shutdown_timeout(seconds)
     end
 end
 
---- The triggers that tell of each change of a table's rows, by the number of its space.
+--- The triggers that report changes to a table's rows, by space id.
 local row_triggers = {}
 
---- Lua's collector does not know how large a tuple is, and would keep replaced rows until memory is full.
-local function let_go(tuple)
+--- Releases a tuple now. Lua's collector does not know its size, and would keep replaced rows until memory is full.
+local function release_tuple(tuple)
     if tuple ~= nil then ffi.C.box_tuple_unref(ffi.gc(tuple, nil)) end
 end
 
@@ -436,8 +435,8 @@ function setup.watch_rows(space_id)
     local row_changed = require('picodata.core').row_changed
     local trigger = function(old, new)
         row_changed(space_id, old, new)
-        let_go(old)
-        let_go(new)
+        release_tuple(old)
+        release_tuple(new)
     end
     box.space[space_id]:on_replace(trigger)
     row_triggers[space_id] = trigger
@@ -452,13 +451,13 @@ function setup.unwatch_rows(space_id)
     end
 end
 
---- What each function of `picodata` does, or those with `name` in their names.
+--- Returns the help for all functions of `picodata`, or for those whose names contain `name`.
 function setup.help(name)
     return require('picodata.facade').help(name)
 end
 
---- Tarantool tries again by itself when a connection breaks, and never when a row could not be read or applied. It
---- tries in vain when the other's log does not reach back to this instance's rows, as after a restore.
+--- Returns an upstream's permanent error, if any. Tarantool retries a broken connection, but not a row that it could
+--- not read or apply. It retries in vain when the upstream's WAL starts after this instance's rows, as after a restore.
 local function failure_of(upstream)
     local message = tostring(upstream.message)
     local has_gap = upstream.status ~= 'follow' and message:find('Missing .xlog file', 1, true)
@@ -476,8 +475,8 @@ local function replicated(vclock)
     return clock
 end
 
---- Whether this instance follows a member, and the clock of one that follows it: {[uuid] = {upstream=, downstream=}}.
---- What has ended following one for good is its `failure`.
+--- Returns {[uuid] = {upstream=, downstream=, failure=, lacks_memory=}}: whether this instance follows each member, the
+--- member's vector clock if it follows this instance, and any permanent replication error.
 function setup.links()
     local links = setmetatable({}, {__serialize = 'map'})
     for _, member in pairs(box.info.replication) do
@@ -493,7 +492,7 @@ function setup.links()
     return links
 end
 
---- How far the members that follow this instance have acknowledged its own rows: {[id] = lsn}, and its own lsn at [0].
+--- Returns this instance's LSN as acknowledged by each follower, {[id] = lsn}, with its own LSN at [0].
 function setup.acknowledged()
     local positions = setmetatable({[0] = box.info.lsn}, {__serialize = 'map'})
     for id, member in pairs(box.info.replication) do
@@ -505,7 +504,7 @@ function setup.acknowledged()
     return positions
 end
 
---- How much of `memtx_memory` there is and is used, in bytes.
+--- Returns the size and usage of `memtx_memory`, in bytes.
 function setup.memory()
     local info = box.slab.info()
     return {quota = info.quota_size, items = info.items_size, items_used = info.items_used, used = info.arena_used}
@@ -523,7 +522,7 @@ function setup.is_dumping()
     return box.info.gc().checkpoint_is_in_progress or box.stat.vinyl().scheduler.tasks_inprogress > 0
 end
 
---- Free places of tuples, as pairs of their size and how many bytes of them there are.
+--- Returns the free tuple slots, as pairs of slot size and total free bytes.
 function setup.places()
     local places = {}
     for number, class in ipairs(box.slab.stats()) do
@@ -532,7 +531,7 @@ function setup.places()
     return places
 end
 
---- Whether Tarantool keeps the files of a copy: it does so for one user of `box.backup` at a time.
+--- Whether Tarantool is keeping the files of a copy. It does so for one user of `box.backup` at a time.
 local keeps_copy = false
 
 --- Lets Tarantool delete the files of the last copy.
@@ -557,17 +556,17 @@ local function make_snapshot()
             if failure.code ~= box.error.CHECKPOINT_IN_PROGRESS then
                 error(failure)
             end
-            -- Tarantool does not tell when its own has ended, and that one may lack what is here now.
+            -- Poll until the running checkpoint ends, then make a new one: that one may lack the latest rows.
             fiber.sleep(0.05)
         end
     until is_made
 end
 
---- Writes down all that is here now: {whether files are kept until `release_copy`, their paths, the snapshot first}. A
---- snapshot alone stays until the second one after it.
+--- Makes a snapshot for copying. Returns {whether the files are kept until `release_copy`, their paths with the
+--- snapshot first}. Without vinyl, the snapshot stays until the second one after it.
 function setup.copy()
     if uses_vinyl() and not keeps_copy then
-        -- Refused here, and not after the snapshot, while an operator makes a backup.
+        -- Fail before the snapshot, not after it, if an operator is making a backup.
         keep_copy()
     end
     make_snapshot()
@@ -577,16 +576,15 @@ function setup.copy()
     return {false, {snapshot_path(last_checkpoint())}}
 end
 
---- The same for a backup: all files are kept until `release_copy`. Returns their paths.
+--- Like `copy`, for a backup: all files are kept until `release_copy`. Returns their paths.
 function setup.backup()
-    -- Refused here, and not after the snapshot, while an operator makes one with `box.backup`.
+    -- Fail before the snapshot, not after it, if an operator is using `box.backup`.
     keep_copy()
     make_snapshot()
     return keep_copy()
 end
 
---- This instance's number in its replicaset, and how many rows it has of each member: {id, {[id] = lsn}}. Local rows do
---- not count.
+--- Returns this instance's replica id and its vector clock without local rows: {id, {[id] = lsn}}.
 function setup.clock()
     return {box.info.id, replicated(box.info.vclock)}
 end

@@ -1,4 +1,4 @@
-//! Several pieces of work at the same time, each on a fiber, for one caller that waits for all.
+//! Runs several closures concurrently on fibers and waits for all of them.
 
 use crate::host::{Deadline, Event, fiber};
 use model::{Code, Error, Result};
@@ -17,7 +17,7 @@ struct Work<T> {
 }
 
 impl<T> Work<T> {
-    /// Takes tasks one after the other until there are none.
+    /// Runs tasks one after another until none are left.
     fn run(&self) {
         loop {
             let at = self.next.get();
@@ -52,14 +52,14 @@ pub fn run<T: 'static>(name: &str, fibers_max: usize, tasks: Vec<Task<T>>) -> Re
         done: Event::new()?,
     });
     for _ in 1..count.min(fibers_max) {
-        let theirs = Rc::clone(&work);
-        if fiber::spawn(name, move || theirs.run()).is_err() {
-            // Those that run take all the tasks.
+        let shared = Rc::clone(&work);
+        if fiber::spawn(name, move || shared.run()).is_err() {
+            // The fibers that are already running will take all tasks.
             break;
         }
     }
     work.run();
     work.done.wait_until(Deadline::NEVER, "work on other fibers", || (work.left.get() == 0).then_some(()))?;
     let results: Option<Vec<T>> = work.results.take().into_iter().collect();
-    results.ok_or_else(|| Error::new(Code::Internal, "a part of the request failed by a defect of picodata"))
+    results.ok_or_else(|| Error::new(Code::Internal, "part of the request failed because of a bug in picodata"))
 }

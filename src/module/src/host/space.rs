@@ -1,5 +1,5 @@
-//! Box spaces by id: raw MessagePack in, tuples out. Checks of meaning are the callers'; what Tarantool refuses comes
-//! back as an error.
+//! Access to box spaces by id, taking raw MessagePack and returning tuples. Callers validate the data; whatever
+//! Tarantool rejects is returned as an error.
 //!
 //! Nothing here works before `box.cfg`. Writes outside a transaction commit by themselves and so yield; reads of memtx
 //! do not yield, reads of vinyl may.
@@ -26,7 +26,7 @@ pub enum IteratorKind {
     Gt = 6,
 }
 
-/// A space; whether it exists is found out by using it.
+/// A space id. The space is not checked to exist until it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space(pub u32);
 
@@ -46,7 +46,7 @@ fn outcome(status: c_int, tuple: *mut BoxTuple) -> Result<Option<Tuple>> {
 }
 
 impl Space {
-    /// Errors: `DuplicateKey`, and what the format refuses.
+    /// Errors: `DuplicateKey`, and violations of the space format.
     pub fn insert(self, tuple: &[u8]) -> Result<Option<Tuple>> {
         let ((start, end), mut result) = (ends(tuple), null_mut());
         // SAFETY: Tarantool checks and copies the bytes between the two ends.
@@ -75,7 +75,7 @@ impl Space {
         outcome(status, result)
     }
 
-    /// Deletes all rows; in a transaction, those that it wrote before too.
+    /// Deletes all rows, including those written earlier in the same transaction.
     pub fn truncate(self) -> Result<()> {
         // SAFETY: takes an id only.
         outcome(unsafe { ffi::box_truncate(self.0) }, null_mut()).map(drop)
@@ -88,7 +88,7 @@ impl Space {
         outcome(unsafe { ffi::box_index_get(self.0, index, start, end, &mut result) }, result)
     }
 
-    /// How many tuples the space has. For vinyl an upper bound.
+    /// Returns the number of tuples; for vinyl, an upper bound.
     pub fn len(self, index: u32) -> Result<usize> {
         // SAFETY: takes ids only.
         count(unsafe { ffi::box_index_len(self.0, index) })
@@ -111,14 +111,14 @@ fn count(answer: isize) -> Result<usize> {
     usize::try_from(answer).map_err(|_| error::last())
 }
 
-/// A running iteration. It survives changes of the space and yields of the fiber; a space that was dropped ends it.
+/// An open iterator. It stays valid across writes and yields, and ends if the space is dropped.
 pub struct TupleIterator {
     iterator: *mut c_void,
     _key: Box<[u8]>,
 }
 
 impl TupleIterator {
-    /// Where Tarantool keeps the iterator.
+    /// The address of Tarantool's iterator.
     pub(super) fn address(&self) -> usize {
         self.iterator as usize
     }
@@ -130,7 +130,7 @@ impl TupleIterator {
         outcome(unsafe { own::box_iterator_next(self.iterator, &mut result) }, result)
     }
 
-    /// Appends the bytes of the next tuple to `out`, without counting a reference to it. False at the end.
+    /// Appends the bytes of the next tuple to `out`, without taking a reference to it. Returns false at the end.
     pub fn copy_next(&mut self, out: &mut Vec<u8>) -> Result<bool> {
         let mut result = null_mut();
         // SAFETY: as above; the tuple is copied before Tarantool's next call.

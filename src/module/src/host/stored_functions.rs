@@ -6,7 +6,7 @@
 //! - Before Tarantool 3 it encodes binary data as a string.
 //!
 //! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
-//! first, and answers with the original MessagePack when a role's result has binary data.
+//! first, and replies with the original MessagePack when a role's result has binary data.
 
 use super::peek::{Memory, Untrusted};
 use super::{error, guard, reply, symbols, version};
@@ -34,7 +34,7 @@ struct Port {
     len: u32,
 }
 
-/// Positions in the method table of a port; the second holds before Tarantool 3.
+/// Positions in the method table of a port; the second is valid only before Tarantool 3.
 const DUMP_LUA: usize = 2;
 const DESTROY: usize = 6;
 
@@ -52,25 +52,23 @@ struct Host {
 static HOST: OnceLock<Host> = OnceLock::new();
 
 thread_local! {
-    /// Calls over IPROTO that are running.
+    /// The number of running IPROTO calls.
     static CALLS: Cell<usize> = const { Cell::new(0) };
     /// The function of the `picodata.role.call` that has just returned, and its result, if that has binary data.
     static BINARY_RESULT: Cell<Option<(*mut Function, Vec<u8>)>> = const { Cell::new(None) };
 }
 
-/// After `box.cfg`.
+/// Replaces the `call` method of stored Lua functions. Call after `box.cfg`.
 pub fn install() {
     if HOST.get().is_none() && replace_call_method().is_none() {
-        log::warn!(
-            "this Tarantool is built in an unknown way: deeply nested arguments of a role's function can end it"
-        );
+        log::warn!("unknown Tarantool build: deeply nested arguments to a role's function can crash it");
     }
 }
 
 fn replace_call_method() -> Option<()> {
     let [function_by_name, create_c_port, dump_msgpack_to_lua] = symbols::of_stored_functions()?;
-    // SAFETY: the symbols are functions of these types in all versions. The kernel makes the reads and the write that
-    // depend on the layout, and refuses those that it could not serve.
+    // SAFETY: the symbols are functions of these types in all versions. The reads and the write that depend on the
+    // layout go through the kernel, which rejects invalid addresses.
     unsafe {
         let function_by_name: unsafe extern "C" fn(*const u8, u32) -> *mut Function =
             symbols::function(function_by_name);
@@ -90,7 +88,7 @@ fn replace_call_method() -> Option<()> {
     }
 }
 
-/// Notes the result with which `picodata.role.call` is about to return. No fiber switch follows before a stored function
+/// Saves the result that `picodata.role.call` is about to return. No fiber switch happens before the stored function
 /// that made the call has returned too.
 pub fn note_result(function: &str, result: &[u8]) {
     let Some(host) = HOST.get().filter(|host| host.loses_binary && CALLS.get() > 0) else { return };

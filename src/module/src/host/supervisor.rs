@@ -1,16 +1,17 @@
-//! Keeps users' Lua from harming the instance. It costs nothing while all is well:
+//! The watchdog, which interrupts users' Lua programs that block the event loop or use too much memory. It costs
+//! nothing while programs behave. For a program that loops forever:
 //!
 //! ```text
 //! watchdog   a thread sees that the event loop has not turned since its last tick, and signals the tx thread
 //! signal     the handler notes which fiber runs
-//! watchdog   one program has had all ticks of `lua_busy_max_ms` in one turn: it is condemned
+//! watchdog   one program has run for all of `lua_busy_max_ms` in one turn: it is marked for interruption
 //! signal     the handler sets a hook on every step of Lua
-//! hook       raises in the condemned fiber until its program is over, whatever that does about errors
-//! watchdog   it still runs after seconds, so it hangs in C: the process ends
+//! hook       raises an error in the marked fiber at each step until the program exits, even if it catches errors
+//! watchdog   the program still runs seconds later, so it hangs in C code: the process exits
 //! ```
 //!
-//! Hooks do not fire in compiled code, so programs are loaded with the JIT off. The hook spares the module's own Lua, which
-//! a condemned fiber may be in the middle of.
+//! Hooks do not fire in compiled code, so programs are loaded with the JIT off. The hook does not interrupt picodata's
+//! own Lua code, which a marked fiber may be running.
 
 use super::script::{self, Raised};
 use super::{Deadline, Event, fiber, guard, inbox, lua_memory, processor, setup, traceback, turn};
@@ -27,13 +28,14 @@ use tlua::ffi::{self as lua, lua_State};
 
 /// Ticks of the watchdog in `lua_busy_max_ms`.
 const TICKS: u64 = 8;
-/// How long a condemned program may go on before the process ends.
+/// How long a program marked for interruption may keep running before the process exits.
 const HANG_MS: u64 = 5_000;
 const HANG_STATUS: c_int = 70;
 const MASK_COUNT: c_int = 8;
 /// How much of its fiber's 512 KiB of stack a program may use in recursions through C.
 const STACK_BYTES_MAX: usize = 384 << 10;
-/// How much memory a program may add without yielding once Lua is far above its limit, where the process is in danger.
+/// How much memory a program may allocate without yielding once Lua is so far above its limit that the process is at
+/// risk.
 const GROWTH_BYTES_MAX: usize = 256 << 20;
 
 type Hook = unsafe extern "C-unwind" fn(*mut lua_State, *mut c_void);
@@ -43,11 +45,11 @@ unsafe extern "C" {
     fn lua_resume(l: *mut lua_State, arg_count: c_int) -> c_int;
 }
 
-/// Programs that end together, such as all of one version of a role or procedure.
+/// Programs that are stopped together, such as all those of one version of a role or procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(pub u64);
 
-/// Why a program is interrupted.
+/// The reason for interrupting a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Busy,
@@ -59,7 +61,7 @@ enum Verdict {
 struct Run {
     group: Option<Group>,
     verdict: Option<Verdict>,
-    /// A turn of the loop, and the ticks at which the program ran in it.
+    /// A loop turn, and the number of watchdog ticks that found the program running in that turn.
     ticks: (u64, u64),
     /// Lua's memory at the first of those ticks.
     memory_bytes: usize,
@@ -67,12 +69,12 @@ struct Run {
     stack_start: usize,
 }
 
-/// By fiber.
+/// The running programs, by fiber id.
 static RUNS: Mutex<BTreeMap<usize, Run>> = Mutex::new(BTreeMap::new());
 static CONDEMNED: AtomicUsize = AtomicUsize::new(0);
 static TURNS: AtomicU64 = AtomicU64::new(0);
 static IS_OVERDUE: AtomicBool = AtomicBool::new(false);
-/// The fiber that the last signal met; 0 once the watchdog has taken note.
+/// The fiber that was running at the last signal; 0 once the watchdog has read it.
 static SIGNALLED: AtomicUsize = AtomicUsize::new(0);
 /// Lua's memory at the last signal.
 static MEMORY_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -83,7 +85,7 @@ thread_local! {
     static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
     /// The open groups, each with its root.
     static OPEN: RefCell<BTreeMap<Group, Group>> = const { RefCell::new(BTreeMap::new()) };
-    /// Fibers that must not wait, and have not.
+    /// Fibers that must not yield, and have not so far.
     static STRICT: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
     static RESTS_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
 }
@@ -101,7 +103,7 @@ impl Group {
         Self::open_below(None)
     }
 
-    /// A group for some programs of the same sandbox, which is closed by itself.
+    /// Opens a group for some programs of the same sandbox; it can be closed separately.
     pub fn open_part(self) -> Group {
         Self::open_below(Some(self))
     }
@@ -127,13 +129,13 @@ impl Group {
         OPEN.with_borrow(|open| open.contains_key(&self))
     }
 
-    /// None of its programs makes another step.
+    /// Interrupts all programs of the group before their next Lua instruction.
     pub fn close(self) {
         OPEN.with_borrow_mut(|open| open.remove(&self));
         end_where(|_, run| run.group == Some(self));
     }
 
-    /// The same for programs that hold too much memory, as their errors will say.
+    /// Like `close`, but the programs fail with an out-of-memory error.
     pub fn close_for_memory(self) {
         runs().values_mut().filter(|run| run.group == Some(self)).for_each(|run| run.condemn(Verdict::Memory));
         self.close();
@@ -141,9 +143,9 @@ impl Group {
 }
 
 impl Run {
-    fn condemn(&mut self, verdict: Verdict) {
+    fn condemn(&mut self, reason: Verdict) {
         if self.verdict.is_none() {
-            self.verdict = Some(verdict);
+            self.verdict = Some(reason);
             CONDEMNED.fetch_add(1, Relaxed);
         }
     }
@@ -151,30 +153,32 @@ impl Run {
 
 impl Verdict {
     fn error(self) -> Error {
-        let busy = format!("it let nobody else run for {} ms", BUSY_MAX_MS.load(Relaxed));
+        let busy = format!("it ran for {} ms without yielding", BUSY_MAX_MS.load(Relaxed));
         match self {
             Verdict::Busy => Error::new(Code::LimitExceeded, busy)
-                .with_hint("let others run with fiber.yield() now and then, or raise the setting lua_busy_max_ms"),
+                .with_hint("call fiber.yield() regularly, or raise the setting lua_busy_max_ms"),
             Verdict::Memory => {
-                Error::new(Code::LimitExceeded, "it was interrupted, as it took too much of Lua's memory")
-                    .with_hint("keep less in Lua at a time, or raise the setting lua_memory_max_mb")
+                Error::new(Code::LimitExceeded, "it was interrupted because it used too much Lua memory")
+                    .with_hint("keep less data in Lua, or raise the setting lua_memory_max_mb")
             }
-            Verdict::Ended => Error::new(Code::Cancelled, "it was interrupted, as its version of the role has ended"),
-            Verdict::Stopping => Error::new(Code::Cancelled, "it was interrupted, as the instance is stopping"),
+            Verdict::Ended => {
+                Error::new(Code::Cancelled, "it was interrupted because its version of the role was stopped")
+            }
+            Verdict::Stopping => Error::new(Code::Cancelled, "it was interrupted because the instance is stopping"),
         }
     }
 }
 
-/// Closes all groups, at the end of an orderly stop. Cancelling their fibers is not enough: a loop around `pcall` would go
-/// on, and Tarantool 3 exits with a fatal error when a fiber does not end.
+/// Closes all groups at the end of a graceful shutdown. Cancelling their fibers is not enough: a loop around `pcall`
+/// would continue, and Tarantool 3 exits with a fatal error when a fiber does not end.
 pub fn close_all() {
     OPEN.with_borrow_mut(BTreeMap::clear);
     runs().values_mut().filter(|run| run.group.is_some()).for_each(|run| run.condemn(Verdict::Stopping));
     end_where(|_, run| run.group.is_some());
 }
 
-fn end_where(is_meant: impl Fn(usize, &Run) -> bool) {
-    for (fiber, run) in runs().iter_mut().filter(|(fiber, run)| is_meant(**fiber, run)) {
+fn end_where(matches_run: impl Fn(usize, &Run) -> bool) {
+    for (fiber, run) in runs().iter_mut().filter(|(fiber, run)| matches_run(**fiber, run)) {
         run.condemn(Verdict::Ended);
         // SAFETY: a fiber lives as long as its run is listed.
         unsafe { tarantool::ffi::tarantool::fiber_cancel(*fiber as *mut _) };
@@ -184,8 +188,8 @@ fn end_where(is_meant: impl Fn(usize, &Run) -> bool) {
 
 /// Runs a program on this fiber, which is cancelled if its group is closed.
 ///
-/// Errors: the program's, with its traceback; `LimitExceeded` when it kept all others waiting or took too much memory;
-/// `Cancelled` when its group was closed.
+/// Errors: the program's, with its traceback; `LimitExceeded` when it ran too long without yielding or used too much
+/// memory; `Cancelled` when its group was closed.
 pub fn run<T>(group: Option<Group>, program: impl FnOnce() -> Result<T, Raised>) -> Result<T, Raised> {
     start()?;
     if group.is_some_and(|group| !group.is_open()) {
@@ -210,12 +214,12 @@ fn stack_position() -> usize {
     std::hint::black_box(&raw const local) as usize
 }
 
-/// Whether the program on this fiber, if there is one, may go deeper.
+/// Whether the program on this fiber, if any, has C stack left for another call.
 pub(super) fn has_stack_left() -> bool {
     runs().get(&fiber::id()).is_none_or(|run| run.stack_start.saturating_sub(stack_position()) < STACK_BYTES_MAX)
 }
 
-/// Runs a program on a fiber of its own, and ends it when the deadline passes first.
+/// Runs a program on a new fiber, and interrupts it if the deadline passes first.
 ///
 /// Errors: as `run`; `Unknown` when it did not end in time.
 pub fn run_apart<T: 'static>(
@@ -223,11 +227,11 @@ pub fn run_apart<T: 'static>(
     deadline: Deadline,
     program: impl FnOnce() -> Result<T, Raised> + 'static,
 ) -> Result<T, Raised> {
-    // What the fiber leaves, and its id while it runs the program.
+    // The completion event, the result, and the fiber's id while it runs the program.
     let shared = Rc::new((Event::new()?, RefCell::new(None), Cell::new(0)));
-    let theirs = Rc::clone(&shared);
+    let for_fiber = Rc::clone(&shared);
     let handle = fiber::spawn("pico_program", move || {
-        let (over, result, id) = &*theirs;
+        let (over, result, id) = &*for_fiber;
         rest();
         id.set(fiber::id());
         let ended = (!fiber::is_cancelled()).then(|| run(Some(group), program));
@@ -236,14 +240,14 @@ pub fn run_apart<T: 'static>(
         over.notify_all();
     })?;
     let (over, result, id) = &*shared;
-    over.wait_until(deadline, "its end", || result.take()).unwrap_or_else(|error| {
+    over.wait_until(deadline, "the program to finish", || result.take()).unwrap_or_else(|error| {
         handle.cancel();
         end_where(|fiber, _| fiber == id.get());
         Err(Error::new(Code::Unknown, format!("{}: it was interrupted", error.message)).into())
     })
 }
 
-/// Runs what must not wait; None when it did. Its program is ended then, and the fiber cancelled.
+/// Runs work that must not yield. If it yields, interrupts its program, cancels the fiber and returns None.
 pub fn without_waiting<T>(work: impl FnOnce() -> T) -> Option<T> {
     let fiber = fiber::id();
     STRICT.with_borrow_mut(|strict| strict.push(fiber));
@@ -252,8 +256,8 @@ pub fn without_waiting<T>(work: impl FnOnce() -> T) -> Option<T> {
     result.ok().filter(|_| has_gone_on)
 }
 
-/// Waits, before a program begins, until the instance has had time for its own work after a long turn. Otherwise programs
-/// that each stay within their limit could together cost it its lease.
+/// Delays a program until the instance has had time for its own work after a long loop turn. Otherwise many programs,
+/// each within its limit, could together make the instance lose its lease.
 pub fn rest() {
     while !fiber::is_cancelled() {
         match RESTS_UNTIL.get().filter(|until| !until.has_passed()) {
@@ -264,8 +268,8 @@ pub fn rest() {
     }
 }
 
-/// Has a program rest when it wakes from a wait, as it does before it begins. Without that, all that wake in one turn
-/// would run before the instance does anything else.
+/// Throttles a program that has just woken up. Otherwise all programs that wake in one turn would run before the
+/// instance does anything else.
 pub(super) fn give_way() {
     let is_needed = IS_OVERDUE.load(Relaxed)
         || RESTS_UNTIL.get().is_some_and(|until| !until.has_passed())
@@ -276,7 +280,7 @@ pub(super) fn give_way() {
     }
 }
 
-/// Runs work for Lua, and gives way if it has waited. Work that has not must not begin to.
+/// Runs work for Lua, then throttles the program if the work yielded. Work that did not yield must not be made to.
 pub(super) fn giving_way_after_waits<T>(work: impl FnOnce() -> T) -> T {
     let turn = TURNS.load(Relaxed);
     let result = work();
@@ -294,7 +298,7 @@ fn start() -> Result<()> {
     // SAFETY: has no conditions.
     let tx = unsafe { libc::pthread_self() };
     let watchdog = std::thread::Builder::new().name("pico_watchdog".into()).spawn(move || watch(tx));
-    watchdog.map_err(|error| Error::new(Code::Storage, format!("no thread to watch programs: {error}")))?;
+    watchdog.map_err(|error| Error::new(Code::Storage, format!("cannot start the watchdog thread: {error}")))?;
     turn::each(on_turn);
     IS_STARTED.set(true);
     Ok(())
@@ -303,7 +307,8 @@ fn start() -> Result<()> {
 fn on_turn() {
     TURNS.fetch_add(1, Relaxed);
     if IS_OVERDUE.swap(false, Relaxed) {
-        // The loop's clock still shows the beginning of the long turn: a quarter of its length is added to its end.
+        // The loop's clock still shows the start of the long turn. Pause for a quarter of the turn's length after its
+        // end.
         let taken_s = super::clock::precise_ns() as f64 / 1e9 - super::clock::now_s();
         let rest_s = (taken_s / 4.0).min(0.05);
         RESTS_UNTIL.set(Some(Deadline::after(Duration::from_secs_f64((taken_s + rest_s).max(0.0)))));
@@ -314,7 +319,8 @@ fn on_turn() {
     }
 }
 
-/// The watchdog's thread. It counts ticks and reads no clock: a process that was stopped has kept nobody waiting.
+/// The watchdog thread. It counts ticks instead of reading a clock, so that a suspended process does not look like a
+/// busy program.
 fn watch(tx: libc::pthread_t) {
     // SAFETY: fills a set on this stack. Tarantool's signals are for the tx thread.
     unsafe {
@@ -347,11 +353,11 @@ fn watch(tx: libc::pthread_t) {
                 run.condemn(Verdict::Busy);
             }
             if run.ticks.1 * tick_ms >= busy_max_ms + HANG_MS && run.group.is_some() {
-                super::logger::say_last("a role or procedure hangs where it can not be interrupted; this process ends");
-                // SAFETY: ends the process without running anything of it: its main thread would not answer.
+                super::logger::say_last("a role or procedure hangs where it cannot be interrupted; this process ends");
+                // SAFETY: exits the process without running any handlers, because the tx thread is stuck.
                 unsafe { libc::_exit(HANG_STATUS) };
             }
-            // Many that wake in one turn would each take their time: a group that does so loses all that it runs.
+            // Many programs that wake in one turn can block the loop together: interrupt all programs of such a group.
             if let (Some(group), own) = (run.group, run.ticks.1) {
                 let share = *shares.entry(group).and_modify(|share| *share += 1).or_insert(1);
                 if share * tick_ms >= busy_max_ms / 2 * 3 && share.saturating_sub(own) * tick_ms >= busy_max_ms / 2 {
@@ -364,7 +370,7 @@ fn watch(tx: libc::pthread_t) {
     }
 }
 
-/// Within the handler of the watchdog's signal, on the tx thread.
+/// Runs inside the handler of the watchdog's signal, on the tx thread.
 pub(super) fn on_signal() {
     MEMORY_BYTES.store(script::memory_bytes(), Relaxed);
     SIGNALLED.store(fiber::id(), Relaxed);
@@ -373,7 +379,7 @@ pub(super) fn on_signal() {
 
 fn arm() {
     if CONDEMNED.load(Relaxed) > 0 {
-        // SAFETY: on the tx thread. It is the one function of Lua that a signal handler may call.
+        // SAFETY: on the tx thread. This is the only Lua function that a signal handler may call.
         unsafe { lua_sethook(tarantool::ffi::tarantool::luaT_state(), Some(hook), MASK_COUNT, 1) };
     }
 }
@@ -392,14 +398,14 @@ unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
     }
 }
 
-/// Clears LuaJIT's flag that a hook is running. The flag is one for all fibers and keeps hooks from firing, and it would stay
-/// set during the handler of an `xpcall`, which may loop or wait. No function clears it, but a coroutine that fails does.
+/// Clears LuaJIT's "hook is running" flag. The flag is shared by all fibers and suppresses hooks, and it would stay set
+/// during an `xpcall` handler, which may loop or yield. No API clears it, but a failing coroutine does.
 unsafe fn leave_hook(l: *mut lua_State) {
     unsafe extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
         0
     }
-    // SAFETY: a hook has room for 20 values. The coroutine fails because nil is no function. The last call makes `l` the
-    // thread that LuaJIT takes for the running one again.
+    // SAFETY: a hook has room for 20 values. The coroutine fails because nil is not a function. The last call makes `l`
+    // LuaJIT's current thread again.
     unsafe {
         let coroutine = lua::lua_newthread(l);
         lua::lua_pushnil(coroutine);

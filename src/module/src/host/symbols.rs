@@ -1,5 +1,5 @@
-//! Functions and variables of Tarantool by name. Up to 2.10 all of them are exported; later versions export fewer, and keep
-//! the others in the table of symbols that their backtraces read.
+//! Finds Tarantool's functions and variables by name. Versions up to 2.10 export all of them; later versions export
+//! fewer, so the rest are found in the executable's symbol table, which Tarantool keeps for backtraces.
 
 use model::{Code, Error, Result};
 use object::{Object, ObjectSymbol, ReadCache};
@@ -8,11 +8,11 @@ use std::ffi::{CStr, c_int, c_void};
 use std::fs::File;
 use std::sync::OnceLock;
 
-/// What this module uses of Tarantool and not every version exports.
+/// The Tarantool symbols that picodata uses and that not every version exports.
 pub struct Symbols {
     /// This instance's vector clock.
     box_vclock: *const *const c_void,
-    /// This instance's number in its replicaset.
+    /// This instance's replica id.
     instance_id: *const u32,
     replica_by_id: unsafe extern "C" fn(u32) -> *const c_void,
     relay_get_state: unsafe extern "C" fn(*const c_void) -> c_int,
@@ -23,16 +23,16 @@ pub struct Symbols {
     of_stored_functions: Option<[usize; 3]>,
 }
 
-// SAFETY: addresses that never change; what is there is only touched on the tx thread.
+// SAFETY: the addresses never change, and their targets are accessed only on the tx thread.
 unsafe impl Send for Symbols {}
 // SAFETY: as above.
 unsafe impl Sync for Symbols {}
 
 static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
 
-/// Finds them all. Before anything else of Tarantool is called.
+/// Resolves all symbols. Must run before any other call into Tarantool.
 ///
-/// Errors: `Unsupported` when Tarantool's program has no such names.
+/// Errors: `Unsupported` when the Tarantool executable lacks a symbol.
 pub fn find() -> Result<()> {
     if SYMBOLS.get().is_some() {
         return Ok(());
@@ -41,9 +41,9 @@ pub fn find() -> Result<()> {
     let address = |name: &CStr| match exported(name).or_else(|| table.address(name)) {
         Some(address) => Ok(address),
         None => {
-            let message = format!("this build of Tarantool does not say where its {} is", name.to_string_lossy());
+            let message = format!("this build of Tarantool has no symbol {}", name.to_string_lossy());
             Err(Error::new(Code::Unsupported, message)
-                .with_hint("take the tarantool of the official packages: one whose symbols were not stripped"))
+                .with_hint("use tarantool from the official packages, whose symbols are not stripped"))
         }
     };
     let of_stored_functions = || {
@@ -70,28 +70,28 @@ pub fn find() -> Result<()> {
 /// # Safety
 /// `F` is the type of a pointer to the function at this address.
 pub unsafe fn function<F: Copy>(address: usize) -> F {
-    // SAFETY: by the caller's promise; such a pointer is as large as an address.
+    // SAFETY: guaranteed by the caller; a function pointer has the size of an address.
     unsafe { std::mem::transmute_copy(&address) }
 }
 
 fn symbols() -> &'static Symbols {
-    // SAFETY: `find` comes first, and without them the module is not loaded.
+    // SAFETY: `find` runs first, and the library fails to load if it fails.
     unsafe { SYMBOLS.get().unwrap_unchecked() }
 }
 
 /// The address of a name that Tarantool exports, or of one in its libraries.
 pub fn exported(name: &CStr) -> Option<usize> {
-    // SAFETY: asks the loader for a name.
+    // SAFETY: only looks up a name.
     let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!address.is_null()).then_some(address as usize)
 }
 
-/// The program's table of symbols, read when it is first asked.
+/// The executable's symbol table, read on first use.
 #[derive(Default)]
 struct Table(OnceLock<BTreeMap<String, u64>>);
 
 impl Table {
-    /// A name that is exported too: the difference of both addresses is where the program was loaded.
+    /// A symbol that is also exported: the difference between its two addresses is the executable's load address.
     const ANCHOR: &CStr = c"fiber_sleep";
 
     fn address(&self, name: &CStr) -> Option<usize> {
@@ -115,32 +115,32 @@ pub fn box_vclock() -> usize {
     unsafe { *symbols().box_vclock as usize }
 }
 
-/// This instance's number in its replicaset; 0 before it has one.
+/// This instance's replica id; 0 before it has one.
 pub fn instance_id() -> u32 {
     // SAFETY: a variable that lives as long as the process.
     unsafe { *symbols().instance_id }
 }
 
-/// A member of the replicaset by its number; null when there is none.
+/// Returns the `struct replica` with this id, or null.
 ///
 /// # Safety
 /// On the tx thread, after `box.cfg`; the number is below 32.
 pub unsafe fn replica_by_id(id: u32) -> *const c_void {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { (symbols().replica_by_id)(id) }
 }
 
 /// # Safety
 /// On the tx thread, for a member's relay.
 pub unsafe fn relay_get_state(relay: *const c_void) -> c_int {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { (symbols().relay_get_state)(relay) }
 }
 
 /// # Safety
 /// As `relay_get_state`.
 pub unsafe fn relay_vclock(relay: *const c_void) -> *const c_void {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { (symbols().relay_vclock)(relay) }
 }
 
@@ -149,7 +149,7 @@ pub unsafe fn relay_vclock(relay: *const c_void) -> *const c_void {
 /// # Safety
 /// On the tx thread; the watcher is laid out as libev's `ev_prepare`, and lives for ever.
 pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { (symbols().ev_prepare_start)(*symbols().ev_default_loop_ptr, watcher) }
 }
 

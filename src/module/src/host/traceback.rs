@@ -1,6 +1,6 @@
-//! The frames of users' Lua at the moment of an error, as one line: `shop/lib/db.lua:3 in save, shop/init.lua:10`.
+//! Formats the stack of users' Lua code at an error as one line: `shop/lib/db.lua:3 in save, shop/init.lua:10`.
 //!
-//! The message handler is a C function, so the watchdog's hook can not interrupt it, and it also shows where a program
+//! The message handler is a C function, so the watchdog's hook cannot interrupt it, and it also shows where a program
 //! was when it was interrupted.
 
 use super::guard;
@@ -8,9 +8,9 @@ use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use tlua::ffi::{self as lua, lua_State};
 
-/// Levels of a stack that are looked at. Lua finds each level by counting from the top.
+/// The number of stack levels to examine. Lua finds each level by counting from the top.
 const LEVELS_MAX: c_int = 48;
-/// An error has 511 bytes.
+/// Keeps the traceback short: an error message is limited to 511 bytes.
 const FRAMES_MAX: usize = 6;
 
 /// LuaJIT's `lua_Debug`.
@@ -37,13 +37,13 @@ unsafe extern "C-unwind" {
 }
 
 thread_local! {
-    /// From the message handler to the end of its protected call. No fiber switch lies between them.
+    /// The traceback, from the message handler until the protected call returns. No fiber switch happens in between.
     static CAPTURED: Cell<String> = const { Cell::new(String::new()) };
     /// The address of an error that is being raised again, and its first traceback.
     static RAISED_AGAIN: Cell<Option<(usize, String)>> = const { Cell::new(None) };
 }
 
-/// `lua_pcall` with one result. After an error, that is on the stack, and its traceback is returned.
+/// `lua_pcall` with one result. On failure, leaves the error on the stack and returns its traceback.
 ///
 /// # Safety
 /// As `lua_pcall`; the stack has room for one more value.
@@ -64,7 +64,7 @@ pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), 
 /// # Safety
 /// `l` is a live thread with a value on its stack.
 pub unsafe fn keep(l: *mut lua_State, traceback: String) {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     RAISED_AGAIN.set(Some((unsafe { lua_topointer(l, -1) } as usize, traceback)));
 }
 
@@ -73,7 +73,7 @@ pub unsafe fn keep(l: *mut lua_State, traceback: String) {
 /// # Safety
 /// `l` is the running thread.
 pub unsafe fn is_within(l: *mut lua_State, chunks: &[&CStr]) -> bool {
-    // SAFETY: by the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { frames(l).any(|frame| chunks.contains(&frame.source())) }
 }
 
@@ -90,7 +90,7 @@ unsafe extern "C-unwind" fn capture(l: *mut lua_State) -> c_int {
 }
 
 unsafe fn frames(l: *mut lua_State) -> impl Iterator<Item = Frame> {
-    // SAFETY: zero is a value of each field, and Lua fills those that are asked for.
+    // SAFETY: zero is valid for each field, and Lua fills the requested ones.
     (0..LEVELS_MAX).map_while(move |level| unsafe {
         let mut frame: Frame = std::mem::zeroed();
         (lua_getstack(l, level, &raw mut frame) != 0 && lua_getinfo(l, c"Sln".as_ptr(), &raw mut frame) != 0)

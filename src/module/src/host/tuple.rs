@@ -1,4 +1,4 @@
-//! A stored tuple, kept alive by a reference count of Tarantool.
+//! A reference-counted handle to a Tarantool tuple.
 
 use std::ptr::NonNull;
 use tarantool::ffi::tarantool::{self as ffi, BoxTuple};
@@ -7,13 +7,13 @@ use tarantool::ffi::tarantool::{self as ffi, BoxTuple};
 pub struct Tuple(NonNull<BoxTuple>);
 
 impl Tuple {
-    /// Takes a reference to what a function of Tarantool returned.
+    /// Takes a reference to a tuple that a Tarantool function returned.
     ///
     /// # Safety
     /// `tuple` is null or a tuple that is alive now.
     pub unsafe fn from_host(tuple: *mut BoxTuple) -> Option<Tuple> {
         let tuple = NonNull::new(tuple)?;
-        // SAFETY: alive by the caller's promise.
+        // SAFETY: the caller guarantees that it is alive.
         unsafe { ffi::box_tuple_ref(tuple.as_ptr()) };
         Some(Tuple(tuple))
     }
@@ -52,7 +52,7 @@ impl Clone for Tuple {
 
 impl Drop for Tuple {
     fn drop(&mut self) {
-        // SAFETY: gives back the reference that this value took.
+        // SAFETY: releases the reference that this value took.
         unsafe { ffi::box_tuple_unref(self.as_ptr()) };
     }
 }

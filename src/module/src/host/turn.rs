@@ -1,4 +1,4 @@
-//! A function that runs once in each turn of the event loop, before the loop sleeps.
+//! Callbacks that run once in each turn (iteration) of the event loop, before the loop sleeps.
 
 use super::symbols;
 use std::ffi::{c_int, c_void};
@@ -14,8 +14,8 @@ struct PrepareWatcher {
     run: fn(),
 }
 
-/// Has `run` called in every turn, from now until the process ends. It must not yield, and should cost nothing when
-/// there is nothing to do; it may wake fibers.
+/// Registers `run` to be called in every turn until the process exits. It must not yield and should be cheap when idle;
+/// it may wake fibers.
 pub fn each(run: fn()) {
     let watcher = Box::leak(Box::new(PrepareWatcher {
         active: 0,

@@ -1,6 +1,6 @@
-//! A transaction as a guard: what is not committed is rolled back when it goes out of scope.
+//! Box transactions as guards: an uncommitted transaction is rolled back when it goes out of scope.
 //!
-//! memtx undoes a transaction as soon as its fiber yields, so nothing inside one may wait; `commit` itself does.
+//! memtx aborts a transaction as soon as its fiber yields, so nothing inside one may wait; only `commit` yields.
 
 use super::error;
 use super::ffi::{self as own, TxnSavepoint};
@@ -15,29 +15,29 @@ pub struct Transaction {
     _not_send: PhantomData<*mut ()>,
 }
 
-/// Tarantool's number for a transaction whose fiber let others run.
+/// Tarantool's error code for a transaction that was aborted by a yield.
 const ENDED_BY_YIELD: u32 = 154;
 /// The transaction id of a fiber that has none.
 const NO_TRANSACTION: i64 = -1;
 
 thread_local! {
     static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
-    /// The last transaction that began here.
+    /// The id of the last transaction started by `Transaction::begin`.
     static OURS: Cell<i64> = const { Cell::new(-1) };
 }
 
-/// Has `told` called whenever the log did not take a transaction, whose changes are gone by then.
-pub fn on_failed_commit(told: fn()) {
-    ON_FAILED_COMMIT.set(told);
+/// Sets a callback for failed commits. The transaction's changes are already rolled back when it runs.
+pub fn on_failed_commit(callback: fn()) {
+    ON_FAILED_COMMIT.set(callback);
 }
 
-/// Whether a commit failed because its fiber had let others run.
+/// Whether a commit failed because its fiber had yielded.
 pub fn has_yielded(error: &Error) -> bool {
     error.message.contains("aborted by a fiber yield")
 }
 
-/// Whether the running fiber is in a transaction that is not a `Transaction`. Of vinyl's, which yield before they are
-/// committed, it may say so wrongly.
+/// Whether the running fiber's transaction was not started by `Transaction::begin`. May wrongly return true for vinyl
+/// transactions, which can yield before they commit.
 pub fn is_foreign() -> bool {
     // SAFETY: reads a field of the running fiber.
     unsafe { own::box_txn_id() != OURS.get() }
@@ -52,7 +52,7 @@ pub fn is_active() -> bool {
 
 /// The error for a request that is made within a transaction of Tarantool.
 pub fn refusal_in_box_transaction(function: &str) -> Error {
-    let message = format!("{function} can not be called within box.begin or box.atomic");
+    let message = format!("{function} cannot be called within box.begin or box.atomic");
     Error::new(Code::InvalidStatement, message)
         .with_hint("use picodata.atomic for a transaction: Tarantool's own covers only the spaces of this instance")
 }
@@ -79,7 +79,7 @@ impl Transaction {
             0 => Ok(()),
             _ => {
                 let (error, number) = (error::last(), error::last_number());
-                // Nothing of one that a wait has ended was ever to be seen.
+                // The changes of a transaction that was aborted by a yield were never visible.
                 if number != ENDED_BY_YIELD {
                     ON_FAILED_COMMIT.get()();
                 }
@@ -89,8 +89,8 @@ impl Transaction {
     }
 }
 
-/// A point in the running fiber's transaction, for code that is called inside one which other code began. It knows its
-/// transaction by number, so that it is safe to keep for too long.
+/// A savepoint in the running fiber's transaction, for code that runs inside a transaction that other code began. It
+/// stores the transaction id, so using it after the transaction has ended is safe.
 #[derive(Clone, Copy)]
 pub struct Bookmark {
     point: *mut TxnSavepoint,
@@ -105,7 +105,7 @@ impl Bookmark {
         if point.is_null() { Err(error::last()) } else { Ok(Bookmark { point, transaction }) }
     }
 
-    /// Undoes what the transaction did since.
+    /// Rolls the transaction back to this savepoint.
     ///
     /// Errors: `Internal` when the transaction is over.
     pub fn rollback(self) -> Result<()> {

@@ -1,20 +1,20 @@
-//! What Tarantool does in some versions only.
+//! Checks for behaviour that differs between Tarantool versions.
 
 use std::ffi::{CStr, c_char};
 
-/// The first version in which a member that lacks rows of its own never asks others for them again, once it has started.
+/// The first version in which a running replica never fetches its own lost rows from other members.
 const KEEPS_NO_LOOKOUT: (u32, u32) = (3, 5);
 
 unsafe extern "C" {
     fn tarantool_version() -> *const c_char;
 }
 
-/// Whether `box_cfg::ask_for_own_rows` has an effect.
+/// Whether `box_cfg::set_fetch_own_rows` has an effect.
 pub fn can_ask_for_own_rows() -> bool {
     running().is_some_and(|release| release < KEEPS_NO_LOOKOUT)
 }
 
-/// Whether a rollback also takes a write out of a memtx index that is being built.
+/// Whether a rollback also removes a write from a memtx index that is being built.
 pub fn rolls_back_in_index_builds() -> bool {
     running().is_some_and(|release| release >= (2, 10))
 }
@@ -25,7 +25,7 @@ pub fn has_varbinary_in_lua() -> bool {
 }
 
 fn running() -> Option<(u32, u32)> {
-    // SAFETY: returns a constant text that ends in 0.
+    // SAFETY: returns a constant NUL-terminated string.
     release(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
 }
 
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_are_in_order() {
+    fn versions_are_parsed_and_compared_numerically() {
         assert_eq!(release("2.6.0-0-g47aa4e01e"), Some((2, 6)));
         assert!(release("3.10.1-entrypoint") > release("3.6.4"));
         assert_eq!(release("unknown"), None);

@@ -1,4 +1,4 @@
-//! Opens Tarantool's log and its storage, with `box.cfg`, and changes what may change while that is open.
+//! Opens Tarantool's log and storage with `box.cfg`, and changes its dynamic options.
 
 use super::notes::{self, SpaceSpec};
 use crate::host::{door, processor, setup};
@@ -12,51 +12,50 @@ use std::path::Path;
 
 /// A larger readahead than Tarantool's default, so that batches arrive in one piece.
 const READAHEAD_BYTES: u64 = 1 << 20;
-/// Requests that Tarantool reads before it waits for answers; the default throttles routers.
+/// The most requests that Tarantool processes at once; the default throttles routers.
 const NET_MSG_MAX: u64 = 16_384;
 
-/// How long a change of the followed members waits for rows of this instance's own; its caller looks by itself after
-/// that.
+/// How long a change of upstreams waits for this instance's own rows; after that the caller polls for them.
 const OWN_ROWS_SYNC_S: u64 = 1;
-/// How long members whose rows are asked for may take to answer.
+/// The connect timeout for the members from which those rows are fetched.
 const CONNECT_S: u64 = 5;
 
-/// What the option `log` begins with where it names no file.
+/// Prefixes of the `log` option that do not name a file.
 const NO_FILE: [&str; 3] = ["|", "pipe:", "syslog:"];
 
-/// Has the log go where the configuration says. `box.cfg` would do it too, but only once the cluster is found.
+/// Opens the configured log. `box.cfg` would do that too, but it runs only after the cluster has been found.
 ///
-/// Errors: `Config` when it can not be written, or this process has opened another one.
+/// Errors: `Config` when the log is not writable, or this process has already opened another.
 pub fn open_log(config: &Config, folder: &Path) -> Result<()> {
     let failed = |cause: &dyn std::fmt::Display, hint: &str| {
-        Error::new(Code::Config, format!("picodata.start: the log can not be opened: {cause}")).with_hint(hint)
+        Error::new(Code::Config, format!("picodata.start: the log cannot be opened: {cause}")).with_hint(hint)
     };
     let mut options = Options::default();
     options.uint("level", config.log_level.into());
     if let Some(log) = &config.log {
         options.text("log", log);
         if !NO_FILE.iter().any(|prefix| log.starts_with(prefix)) {
-            // Tarantool ends the process when it can not write there.
+            // Tarantool exits if it cannot write there.
             let path = folder.join(log.strip_prefix("file:").unwrap_or(log));
             let opened = OpenOptions::new().create(true).append(true).open(&path);
             opened.map_err(|e| failed(&format!("{}: {e}", path.display()), "log takes a file name, or 'pipe: ...'"))?;
         }
     }
-    // A relative name is one in the data folder, as it is for `box.cfg`.
+    // Relative paths are resolved against the data folder, as in `box.cfg`.
     let before = std::env::current_dir();
     std::env::set_current_dir(folder).map_err(|e| failed(&e, "data_dir takes a folder that this process may enter"))?;
     let opened = call("open_log", &options.finish());
     if let Ok(before) = before {
-        // Where it is gone, there is nothing to go back to.
+        // This fails only if the old directory was deleted, which is harmless.
         let _ = std::env::set_current_dir(before);
     }
     opened.map_err(|error| failed(&error.message, "call picodata.start in a new process"))
 }
 
-/// Opens what is in the folder, as the instance with the first of the two UUIDs in the replicaset with the second. The
-/// first member of a replicaset makes it. No client can connect yet.
+/// Opens the storage in `folder` with the given instance and replicaset UUIDs. The first member of a replicaset
+/// bootstraps it. Clients cannot connect yet.
 ///
-/// Errors: `Storage` with Tarantool's words.
+/// Errors: `Storage` with Tarantool's message.
 pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str), is_first: bool) -> Result<()> {
     let folder = folder.to_str().ok_or_else(|| Error::new(Code::Config, "data_dir is not valid UTF-8"))?;
     let mut options = Options::default();
@@ -75,16 +74,16 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
     }
     options.uint("replication_connect_quorum", 0);
     options.bool("read_only", !is_first);
-    // It reads all files of the instance before it comes back, and others run on this machine.
+    // This reads all of the instance's files in one call, which must not starve other processes on the machine.
     processor::giving_way(|| call("open", &options.finish()))
 }
 
-/// Lets clients connect, which find users and functions in place.
+/// Starts accepting clients. Users and functions must already exist.
 ///
-/// Errors: `Storage` when Tarantool can not load the libraries of the functions, or listen.
+/// Errors: `Storage` when Tarantool cannot load the libraries of the functions, or listen.
 pub fn listen(config: &Config) -> Result<()> {
     setup::call("load_libraries", &[0x90]).map_err(|error| {
-        let hint = "set TMPDIR to a folder that has room and is not mounted noexec";
+        let hint = "set TMPDIR to a folder that has free space and is not mounted noexec";
         error.about("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
     })?;
     crate::host::stored_functions::install();
@@ -98,7 +97,7 @@ pub fn is_open() -> Result<bool> {
     Reader::new(&setup::call("is_open", &[0x90])?).bool()
 }
 
-/// Sets which members this instance follows.
+/// Sets the members that this instance replicates from.
 pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
@@ -109,11 +108,11 @@ pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
     setup::call("follow", &args).map(drop)
 }
 
-/// Whether members that are followed from now on are asked for this instance's own rows too. Tarantool does that in its
-/// orphan mode only, which it keeps until one member is connected and what that has is here.
-pub fn ask_for_own_rows(asks: bool) -> Result<()> {
+/// Sets whether upstreams that are added from now on also send this instance's own rows. Tarantool requests those only
+/// in orphan mode, which lasts until one member is connected and its rows have arrived.
+pub fn ask_for_own_rows(is_enabled: bool) -> Result<()> {
     let mut options = Options::default();
-    options.uint("replication_connect_quorum", asks.into());
+    options.uint("replication_connect_quorum", is_enabled.into());
     options.uint("replication_connect_timeout", CONNECT_S);
     options.uint("replication_sync_timeout", OWN_ROWS_SYNC_S);
     call("configure", &options.finish())
@@ -125,8 +124,8 @@ pub fn set_read_only(read_only: bool) -> Result<()> {
     call("configure", &options.finish())
 }
 
-/// Makes users, functions and spaces of ours that are missing, `local` ones among them, and sets the password of `admin`
-/// if one is given; on a writable instance.
+/// Creates any missing picodata users, functions and spaces, including the `local` spaces, and sets the password of
+/// `admin` if one is given. The instance must be writable.
 pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> Result<()> {
     let mut spec = Vec::new();
     write_map_len(&mut spec, 3 + usize::from(password.is_some()));
@@ -180,7 +179,7 @@ fn call(name: &str, argument: &[u8]) -> Result<()> {
     setup::call(name, &args).map(|_| ())
 }
 
-/// A map of box.cfg's options under construction.
+/// A builder for a map of `box.cfg` options.
 #[derive(Default)]
 struct Options {
     count: usize,

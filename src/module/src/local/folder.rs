@@ -1,4 +1,4 @@
-//! The data folder of an instance: its lock, the files beside its storage, and whether storage was ever made in it.
+//! An instance's data folder: its lock, the identity and other small files, and Tarantool's storage files.
 
 use super::format;
 use boot::identity::{FILE_NAME, Identity};
@@ -15,13 +15,13 @@ const LOG_EXTENSION: &str = "xlog";
 /// The extensions of the files of vinyl tables, which are in the folders `<space>/<index>`.
 const VINYL_EXTENSIONS: [&str; 3] = ["run", "index", "inprogress"];
 
-/// A data folder that this process holds the lock of, until it ends.
+/// A data folder that this process has locked.
 pub struct Folder {
     path: PathBuf,
     _lock: File,
 }
 
-/// A file that is being written.
+/// A storage file that is being copied from another instance, under a temporary name.
 pub struct Incoming<'a> {
     folder: &'a Folder,
     file: File,
@@ -34,7 +34,7 @@ impl Incoming<'_> {
         self.file.write_all(bytes).map_err(|e| self.folder.failed("writing a copy", &e))
     }
 
-    /// Gives the file its name, durably, once it is whole.
+    /// Syncs the complete file and durably renames it to its final name.
     pub fn keep(self) -> Result<()> {
         let keep = || {
             self.file.sync_all()?;
@@ -42,26 +42,26 @@ impl Incoming<'_> {
             let folders = self.path.ancestors().skip(1).take_while(|folder| folder.starts_with(&self.folder.path));
             folders.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
         };
-        keep().map_err(|e| self.folder.failed("keeping a copy", &e))
+        keep().map_err(|e| self.folder.failed("saving a copy", &e))
     }
 }
 
 impl Folder {
-    /// Makes the folder when it is missing, and locks it.
+    /// Creates the folder if it is missing, and locks it.
     ///
-    /// Errors: `Config` when it can not be made or another process runs on it.
+    /// Errors: `Config` when it cannot be created or another process is using it.
     pub fn open(path: &str) -> Result<Self> {
         let failed = |what: &str, e: std::io::Error| {
             Error::new(Code::Config, format!("data_dir {path}: {what}: {e}"))
-                .with_hint("data_dir takes a folder that this process may make or write to")
+                .with_hint("data_dir takes a folder that this process may create or write to")
         };
-        make_private(Path::new(path)).map_err(|e| failed("can not be made", e))?;
-        let path = fs::canonicalize(path).map_err(|e| failed("can not be found", e))?;
+        make_private(Path::new(path)).map_err(|e| failed("cannot be created", e))?;
+        let path = fs::canonicalize(path).map_err(|e| failed("cannot be found", e))?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK_NAME));
-        let lock = lock.map_err(|e| failed("can not be written", e))?;
+        let lock = lock.map_err(|e| failed("cannot be written", e))?;
         // SAFETY: the descriptor is open for as long as `lock` lives.
         if unsafe { libc::flock(lock.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
-            let message = format!("data_dir {}: another process runs on this folder", path.display());
+            let message = format!("data_dir {}: another process is using this folder", path.display());
             return Err(
                 Error::new(Code::Config, message).with_hint("stop it, or give this instance a data_dir of its own")
             );
@@ -73,8 +73,8 @@ impl Folder {
         &self.path
     }
 
-    /// Says in the log when every user of this machine can read the folder. Who made it may have had a reason to let
-    /// others in, so its mode stays.
+    /// Logs a warning if all users of this machine can read the folder. The mode is not changed, because it may be
+    /// intentional.
     pub fn warn_if_open(&self) {
         const OTHERS: u32 = 0o007;
         if fs::metadata(&self.path).is_ok_and(|folder| folder.permissions().mode() & OTHERS != 0) {
@@ -83,7 +83,7 @@ impl Folder {
         }
     }
 
-    /// The identity kept here; None in a folder that never was an instance's.
+    /// Reads the identity file; None if no instance has used this folder.
     pub fn identity(&self) -> Result<Option<Identity>> {
         match fs::read(self.path.join(FILE_NAME)) {
             Ok(bytes) => Identity::from_bytes(&bytes, format::reads()).map(Some),
@@ -92,7 +92,7 @@ impl Folder {
         }
     }
 
-    /// Replaces the identity, whole or not at all, and durably.
+    /// Replaces the identity file atomically and durably.
     pub fn set_identity(&self, identity: &Identity) -> Result<()> {
         let bytes = identity.to_bytes()?;
         let temporary = self.path.join(format!("{FILE_NAME}.new"));
@@ -106,35 +106,35 @@ impl Folder {
         write().map_err(|e| self.failed("writing the identity", &e))
     }
 
-    /// The note about which master the instance followed last; None where there is none that can be read.
+    /// Reads the file that records the last master followed; None if it is missing or unreadable.
     pub fn followed(&self) -> Option<Followed> {
         fs::read(self.path.join(followed::FILE_NAME)).ok().and_then(|bytes| Followed::from_bytes(&bytes))
     }
 
-    /// Tarantool's last log, if there is one: its name is a number, and grows.
+    /// Returns the newest WAL file, if any. Their names are increasing numbers.
     pub fn last_log(&self) -> Result<Option<PathBuf>> {
         let is_log = |path: &PathBuf| path.extension().is_some_and(|ext| ext == LOG_EXTENSION);
         Ok(self.files_of_storage()?.into_iter().filter(is_log).max())
     }
 
-    /// Whether Tarantool ever finished making its storage here.
+    /// Whether the folder has a complete snapshot or WAL file.
     pub fn has_storage(&self) -> Result<bool> {
         let is_whole = |path: &PathBuf| path.extension().is_some_and(|ext| ext == "snap" || ext == LOG_EXTENSION);
         Ok(self.files_of_storage()?.iter().any(is_whole))
     }
 
-    /// A file of storage that is on its way here: it counts when it is kept.
+    /// Creates a storage file under a temporary name. It takes effect on `IncomingFile::commit`.
     pub fn incoming(&self, name: &str) -> Result<Incoming<'_>> {
         let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.inprogress")));
         let make = || {
             fs::create_dir_all(path.parent().unwrap_or(&self.path))?;
             File::create(&temporary)
         };
-        let file = make().map_err(|e| self.failed("making a file", &e))?;
+        let file = make().map_err(|e| self.failed("creating a file", &e))?;
         Ok(Incoming { folder: self, file, temporary, path })
     }
 
-    /// Deletes what is left of Tarantool's storage, by an attempt that broke off or by an instance that rejoins.
+    /// Deletes Tarantool's storage files, after an interrupted attempt or before rejoining.
     pub fn clear_storage(&self) -> Result<()> {
         for file in self.files_of_storage()? {
             fs::remove_file(&file).map_err(|e| self.failed("clearing", &e))?;
@@ -143,7 +143,7 @@ impl Folder {
         forget_followed(&self.path)
     }
 
-    /// Vinyl numbers its files anew, and refuses a name that is there.
+    /// Deletes vinyl's files: a new storage restarts their numbering and fails on an existing name.
     fn clear_vinyl(&self) -> std::io::Result<()> {
         for space in numbered_folders(&self.path)? {
             for index in numbered_folders(&space)? {
@@ -175,7 +175,7 @@ impl Folder {
         Ok(files)
     }
 
-    /// Writes Tarantool's logs through to the disk, whatever their mode.
+    /// Syncs the WAL files to disk, regardless of `wal_mode`.
     pub fn sync_logs(&self) -> Result<()> {
         for file in self.files_of_storage()? {
             if file.extension().is_some_and(|ext| ext == LOG_EXTENSION) {
@@ -194,7 +194,7 @@ impl Folder {
     }
 }
 
-/// The folders in this one whose names are numbers.
+/// Returns the subfolders whose names are numbers.
 fn numbered_folders(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for entry in fs::read_dir(path)? {
@@ -214,7 +214,7 @@ fn remove_if_empty(folder: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Makes a folder that is missing, for its owner only: it will hold rows and the hashes of passwords.
+/// Creates a missing folder, accessible only to its owner: it will hold rows and password hashes.
 fn make_private(path: &Path) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
@@ -225,24 +225,24 @@ fn make_private(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Replaces the note about which master the instance in this folder follows, whole or not at all.
+/// Atomically replaces the file that records which master this instance follows.
 pub fn keep_followed(path: &Path, followed: &Followed) -> Result<()> {
     keep_note(path, followed::FILE_NAME, &followed.to_bytes()?)
 }
 
-/// Replaces a small file in a data folder, without waiting for the disk.
+/// Atomically replaces a small file in a data folder, without syncing it.
 pub fn keep_note(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     let (name, temporary) = (path.join(name), path.join(format!("{name}.new")));
     let kept = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &name));
-    kept.map_err(|e| Error::new(Code::Storage, format!("{} can not be written: {e}", name.display())))
+    kept.map_err(|e| Error::new(Code::Storage, format!("{} cannot be written: {e}", name.display())))
 }
 
-/// Deletes that note, if there is one.
+/// Deletes the file that records which master this instance follows, if it exists.
 pub fn forget_followed(path: &Path) -> Result<()> {
     let name = path.join(followed::FILE_NAME);
     match fs::remove_file(&name) {
         Err(e) if e.kind() != ErrorKind::NotFound => {
-            Err(Error::new(Code::Storage, format!("{} can not be deleted: {e}", name.display())))
+            Err(Error::new(Code::Storage, format!("{} cannot be deleted: {e}", name.display())))
         }
         _ => Ok(()),
     }

@@ -1,12 +1,12 @@
-//! What the files of this instance may hold: which format its build reads, and the mark by which older builds know that
-//! the data is not for them.
+//! The storage format of this instance: the newest format that this build reads, and the marker that stops older builds
+//! from opening the data folder.
 
 use super::restart;
 use model::Format;
 use std::cell::Cell;
 use std::sync::OnceLock;
 
-/// The environment variable with which tests have a process do as one of an older build, by a lower number.
+/// An environment variable with which tests simulate an older build, by setting a lower format number.
 const VARIABLE: &str = "PICODATA_FORMAT";
 
 thread_local! {
@@ -26,15 +26,15 @@ pub fn is_marked(format: Format) -> bool {
     format <= MARKED.get()
 }
 
-/// The cluster writes this format. The mark is written at once, on the tx thread, so that it can not meet another change
-/// of the identity: two syncs of a small file, once for each format.
+/// Marks the data folder with the cluster's format. The marker is written synchronously on the tx thread, so that it
+/// cannot race with another change of the identity. That costs two syncs of a small file, once for each format.
 pub fn on_change(format: Format) {
     if is_marked(format) {
         return;
     }
     match restart::mark(format) {
         Ok(()) => MARKED.set(format),
-        // The next change of the catalog tries again; until then this instance's files stay as they are.
-        Err(error) => log::error!("the data folder can not be marked for format {format}: {error}"),
+        // The next catalog change retries; until then this instance's files keep their format.
+        Err(error) => log::error!("the data folder cannot be marked for format {format}: {error}"),
     }
 }

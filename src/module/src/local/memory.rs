@@ -1,11 +1,11 @@
-//! Memory that rows of users leave to the cluster's own log. Without it an instance that is full could not take part in
-//! Raft any more once an entry needs more than a few bytes, and then nobody could delete a row.
+//! Reserves part of `memtx_memory` for the Raft log. Without the reserve, a full instance could not store a Raft entry
+//! of more than a few bytes, and then nobody could delete rows.
 //!
-//! Tuples of about one size lie together in a slab, and the place of one that is gone goes only to another of that
-//! size. A new slab is up to 16 MiB large, so a large row can take far more than its bytes.
+//! Tuples of similar size share a slab, and the slot of a deleted tuple is reused only for another of that size. A new
+//! slab is up to 16 MiB, so a large row can take far more memory than its own size.
 //!
-//! Tarantool says how much there is only through Lua, so that is asked again whenever half as much was written as there
-//! was room for, and after 2 MiB.
+//! Tarantool reports memory usage only through Lua, so the figure is cached. It is refreshed after half of the free
+//! memory, or 2 MiB, has been written.
 
 use super::notes;
 use crate::host::{clock, setup};
@@ -14,38 +14,38 @@ use serde::Deserialize;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-/// The share of `memtx_memory` that is left, and its bound in bytes. An entry has 1 MiB at most, and so have its rows.
+/// The reserve is `memtx_memory` divided by this, up to a limit in bytes. An entry and its rows are at most 1 MiB each.
 const RESERVED_SHARE: i64 = 16;
 const RESERVED_BYTES_MAX: i64 = 8 << 20;
-/// Tuples and indexes get memory from Tarantool in pieces of this size, and never from one piece both.
+/// Tarantool's arena hands out memory in blocks of this size; tuples and indexes never share a block.
 const PIECE_BYTES: i64 = 16 << 20;
-/// What a tuple takes beside its bytes: its head, and places in indexes.
+/// The overhead of a tuple: its header and its index entries.
 const TUPLE_BYTES: i64 = 64;
-/// A slab has room for at least this many tuples, where that is less than a piece.
+/// A slab holds at least this many tuples, unless that would exceed a block.
 const TUPLES_A_SLAB: i64 = 100;
-/// The sizes that Tarantool tells apart grow by a twentieth, and by 8 bytes at least.
+/// Tarantool's size classes grow by a twentieth, and by at least 8 bytes.
 const SIZE_STEP: i64 = 20;
 
-/// After this many bytes memory is looked at again in any case.
+/// Memory usage is refreshed after at most this many written bytes.
 const ASKED_AFTER_BYTES: i64 = 2 << 20;
-/// For how long after a refusal memory counts as full, unless there is room for such a row before.
+/// How long memory counts as full after a row was rejected, unless such a row fits again earlier.
 const FULL_S: f64 = 60.0;
 
 thread_local! {
-    /// How much may be written until memory is looked at again.
+    /// The bytes that may be written before memory usage is refreshed.
     static LEFT: Cell<i64> = const { Cell::new(0) };
-    /// How many bytes may be written into places of tuples that are gone, by the size of a place.
+    /// The bytes available in free tuple slots, by slot size.
     static PLACES: RefCell<BTreeMap<i64, i64>> = const { RefCell::new(BTreeMap::new()) };
-    /// The size of the last row that was refused, and when that was.
+    /// The size of the last rejected row, and the time of the rejection.
     static REFUSED: Cell<Option<(i64, f64)>> = const { Cell::new(None) };
 }
 
-/// Tarantool's count of `memtx_memory`, in bytes.
+/// Tarantool's statistics of `memtx_memory`, in bytes.
 #[derive(Deserialize)]
 struct Memory {
     /// All of `memtx_memory`.
     quota: i64,
-    /// Memory of tuples, with the places of those that are gone, and without.
+    /// Memory allocated for tuples, with and without free slots.
     items: i64,
     items_used: i64,
     /// Memory that tuples and indexes use.
@@ -69,7 +69,7 @@ impl Memory {
         (self.quota - of_indexes - self.items).min(free_for_indexes)
     }
 
-    /// Memory of that which rows of users may still take.
+    /// The free memory that users' rows may still take.
     fn left(&self) -> i64 {
         self.free() - self.reserved()
     }
@@ -80,12 +80,12 @@ pub fn used() -> Result<u64> {
     Memory::ask().map(|memory| memory.used as u64)
 }
 
-/// The pieces that the given number of bytes are in, one at least.
+/// Rounds `bytes` up to whole blocks, at least one.
 fn pieces(bytes: i64) -> i64 {
     (bytes + PIECE_BYTES - 1).div_euclid(PIECE_BYTES).max(1) * PIECE_BYTES
 }
 
-/// The slab that a tuple of a size needs when no place is free.
+/// The size of the slab that is allocated for such a tuple when no slot is free.
 fn slab(bytes: i64) -> i64 {
     ((bytes * TUPLES_A_SLAB) as u64).next_power_of_two().min(PIECE_BYTES as u64) as i64
 }
@@ -95,18 +95,18 @@ fn ask<T: for<'a> Deserialize<'a>>(function: &str) -> Result<T> {
     rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("Tarantool's memory: {e}")))
 }
 
-/// Looks at the places of tuples that are gone. Others may take some of them meanwhile.
+/// Refreshes the free slots. Only half of them are counted, because other writers may take some.
 fn look_at_places() -> Result<()> {
-    let places: Vec<(i64, i64)> = ask("places")?;
-    PLACES.set(places.into_iter().map(|(size, free)| (size, free / 2)).collect());
+    let slots: Vec<(i64, i64)> = ask("places")?;
+    PLACES.set(slots.into_iter().map(|(size, free)| (size, free / 2)).collect());
     Ok(())
 }
 
-/// Takes a place for a tuple; false when none of its size is known.
+/// Takes a free slot for a tuple; false when none of its size is known.
 fn take_place(bytes: i64) -> bool {
-    PLACES.with_borrow_mut(|places| {
+    PLACES.with_borrow_mut(|slots| {
         let sizes = bytes..=bytes + bytes / SIZE_STEP + TUPLE_BYTES;
-        match places.range_mut(sizes).find(|(size, free)| **free >= **size) {
+        match slots.range_mut(sizes).find(|(size, free)| **free >= **size) {
             Some((size, free)) => {
                 *free -= size;
                 true
@@ -117,7 +117,7 @@ fn take_place(bytes: i64) -> bool {
 }
 
 fn full() -> Error {
-    let error = Error::new(Code::Storage, "memtx_memory is full but for what the cluster's own log needs");
+    let error = Error::new(Code::Storage, "memtx_memory is full, except for the reserve for the Raft log");
     error.with_hint("delete rows, add instances, or start this instance with more memtx_memory")
 }
 
@@ -136,7 +136,7 @@ pub fn admit(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
         return Ok(());
     }
     let left = Memory::ask()?.left();
-    // Asked again in good time: what replication writes is not counted here.
+    // Refresh early, because replicated writes are not counted here.
     LEFT.set((left / 2).min(ASKED_AFTER_BYTES));
     if left > slab(wanted) {
         return Ok(());
@@ -149,7 +149,7 @@ pub fn admit(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
     Err(full())
 }
 
-/// Whether a row was refused lately, and another of its size would be too.
+/// Whether a row was rejected recently, and another of its size would be too.
 pub fn is_full() -> bool {
     let is_refused = |(wanted, at_s): &(i64, f64)| {
         let has_room = || Memory::ask().is_ok_and(|memory| memory.left() > slab(*wanted));
@@ -160,8 +160,8 @@ pub fn is_full() -> bool {
     REFUSED.get().is_some()
 }
 
-/// Checks before an entry of the given size is proposed that is not small: whether the log and a table would take it
-/// just now, and leave what is reserved.
+/// Checks, before a large Raft entry is proposed, that both the log and a table can store it now without using the
+/// reserve.
 ///
 /// Errors: `Storage` when memory is short.
 pub fn check(bytes: usize) -> Result<()> {
@@ -182,20 +182,20 @@ mod tests {
     const MIB: i64 = 1 << 20;
 
     #[test]
-    fn rows_leave_a_share() {
+    fn user_rows_cannot_take_the_reserve() {
         let memory = |items, items_used, used| Memory { quota: 48 * MIB, items, items_used, used };
         assert_eq!(memory(0, 0, 0).left(), 29 * MIB);
         assert_eq!(memory(20 * MIB, 20 * MIB, 26 * MIB).left(), 7 * MIB);
         assert!(memory(30 * MIB, 30 * MIB, 35 * MIB).left() < 0);
-        // No piece is left for indexes.
+        // No block is left for indexes.
         assert!(memory(20 * MIB, 20 * MIB, 36 * MIB - 1000).left() < 0);
-        // Places of rows that are gone are no room for others.
+        // Free slots of deleted rows do not count as free memory.
         assert!(memory(30 * MIB, 22 * MIB, 27 * MIB).left() < 0);
         assert_eq!(Memory { quota: 1 << 30, items: 0, items_used: 0, used: 0 }.reserved(), RESERVED_BYTES_MAX);
     }
 
     #[test]
-    fn slabs_are_as_large_as_the_host_makes_them() {
+    fn slab_sizes_match_those_of_tarantool() {
         let seen = [(280, 32 << 10), (1024, 128 << 10), (40_096, 4 << 20), (42_104, 8 << 20), (87_600, 16 << 20)];
         for (tuple, bytes) in seen {
             assert_eq!(slab(tuple), bytes, "of {tuple}");
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn places_go_to_tuples_of_their_size() {
+    fn free_slots_are_reused_only_for_tuples_of_their_size() {
         PLACES.set([(1000, 2000), (2000, 3000)].into());
         assert!(take_place(990) && take_place(1000));
         assert!(!take_place(990) && !take_place(1500));

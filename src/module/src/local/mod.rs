@@ -1,5 +1,5 @@
-//! What belongs to this process alone: its data folder, `box.cfg`, notes beside the rows, the memory that is kept free,
-//! and the restart under another identity.
+//! State that belongs to this process alone: its data folder, `box.cfg`, local notes, the memory reserve, and restarts
+//! under a new identity.
 
 pub mod box_cfg;
 pub mod folder;

@@ -1,4 +1,4 @@
-//! The folder that this process runs on, and its restart on it under another identity.
+//! Access to this process's data folder, and restarts of the process under a new identity.
 
 use super::folder::Folder;
 use super::uuid;
@@ -15,7 +15,7 @@ thread_local! {
     static FOLDER: RefCell<Option<Rc<Folder>>> = const { RefCell::new(None) };
 }
 
-/// Says which folder this process runs on; None when it runs on none any more.
+/// Sets or clears the data folder of this process.
 pub fn set_folder(folder: Option<Rc<Folder>>) {
     FOLDER.set(folder);
 }
@@ -25,49 +25,48 @@ fn folder() -> Result<Rc<Folder>> {
     folder.ok_or_else(|| Error::new(Code::NotReady, "this instance has no folder yet"))
 }
 
-/// Where this instance's files are. Errors: `NotReady` before it has a folder.
+/// Returns the path of the data folder. Errors: `NotReady` before there is one.
 pub fn data_folder() -> Result<PathBuf> {
     folder().map(|folder| folder.path().to_owned())
 }
 
-/// Writes the logs of this instance through to the disk, whatever their mode. Errors: `NotReady`, `Storage`.
+/// Syncs this instance's WAL files to disk, regardless of `wal_mode`. Errors: `NotReady`, `Storage`.
 pub fn sync_logs() -> Result<()> {
     folder()?.sync_logs()
 }
 
-/// A number that differs from one start of this machine to the next.
+/// Returns a number that changes with each boot of this machine.
 pub fn machine() -> Result<u64> {
     let read = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    let id = read.map_err(|e| Error::new(Code::Storage, format!("the id of the machine's start: {e}")))?;
+    let id = read.map_err(|e| Error::new(Code::Storage, format!("cannot read the machine's boot id: {e}")))?;
     let digits: String = id.chars().filter(char::is_ascii_hexdigit).take(15).collect();
-    u64::from_str_radix(&digits, 16)
-        .map_err(|_| Error::new(Code::Storage, format!("a strange id of the machine: {id}")))
+    u64::from_str_radix(&digits, 16).map_err(|_| Error::new(Code::Storage, format!("invalid boot id: {id}")))
 }
 
 /// Discards all data of this instance: the process restarts and rejoins the cluster without data. Does not return.
 ///
-/// Errors: what keeps the process from it; nothing has changed then.
+/// Errors: the reason why the process could not restart; nothing has changed then.
 pub fn start_anew(cluster_id: &str, members: BTreeSet<Address>) -> Result<()> {
     let instance_uuid = uuid::random()?;
-    // From here on the data counts for nothing, also if the process dies: it is deleted at the next start.
+    // From here on the data is void, even if the process dies: it is deleted at the next start.
     begin_again_as(|old| Some(old.anew(instance_uuid, cluster_id, members)))
 }
 
 /// Discards all data and the membership of this instance: the process restarts and looks for its cluster, also at
 /// `called_by`. Does not return.
 ///
-/// Errors: what keeps the process from it; nothing has changed then.
+/// Errors: the reason why the process could not restart; nothing has changed then.
 pub fn start_as_newcomer(config: &Config, called_by: Address) -> Result<()> {
     let identity = Identity { called_by: Some(called_by), ..Identity::new(config, uuid::random()?) };
     begin_again_as(|_| Some(identity))
 }
 
-/// Discards the Raft log of this instance, which has lost its end: the process restarts with its rows, and asks the
-/// cluster's members for another number in Raft in place of `forgets`. Does not return.
+/// Discards this instance's Raft log, which has lost its tail. The process restarts with its rows and requests a new
+/// Raft id from the members, replacing `old_raft_id`. Does not return.
 ///
-/// Errors: what keeps the process from it; nothing has changed then.
-pub fn start_without_log(forgets: RaftId, members: BTreeSet<Address>) -> Result<()> {
-    begin_again_as(|old| old.without_log(forgets, members))
+/// Errors: the reason why the process could not restart; nothing has changed then.
+pub fn start_without_log(old_raft_id: RaftId, members: BTreeSet<Address>) -> Result<()> {
+    begin_again_as(|old| old.without_log(old_raft_id, members))
 }
 
 /// The identity in this instance's folder. Errors: `NotReady`, `Storage`.
@@ -75,12 +74,12 @@ pub fn identity() -> Result<Identity> {
     folder()?.identity()?.ok_or_else(|| Error::internal("a running instance has no identity"))
 }
 
-/// Notes that the cluster knows that this instance runs on a backup. Errors: `NotReady`, `Storage`.
+/// Clears the identity's backup flag, once the cluster knows of the restore. Errors: `NotReady`, `Storage`.
 pub fn forget_backup() -> Result<()> {
     folder()?.set_identity(&Identity { is_backup: false, ..identity()? })
 }
 
-/// Has builds that can not read this format refuse the folder.
+/// Marks the folder so that builds that cannot read this format refuse to open it.
 ///
 /// Errors: `NotReady`, `Storage`.
 pub fn mark(format: Format) -> Result<()> {
@@ -95,7 +94,7 @@ pub fn mark(format: Format) -> Result<()> {
 fn begin_again_as(make: impl FnOnce(&Identity) -> Option<Identity>) -> Result<()> {
     let folder = folder()?;
     let old = identity()?;
-    let new = make(&old).ok_or_else(|| Error::internal("an instance that is no member was to restart"))?;
+    let new = make(&old).ok_or_else(|| Error::internal("cannot restart an instance that is not a member"))?;
     folder.set_identity(&new)?;
     failpoint::reach("anew.identity_written");
     let error = process::begin_again();

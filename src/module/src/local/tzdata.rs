@@ -1,11 +1,11 @@
-//! Reads the machine's time zones, once at the start.
+//! Loads the machine's time zone database, once at startup.
 
 use std::path::PathBuf;
 
 /// Where tzdata is installed unless the variable `TZDIR` says otherwise, as for the C library.
 const FOLDER: &str = "/usr/share/zoneinfo";
 
-/// Has the machine's tzdata used if it is newer than the built-in copy.
+/// Uses the machine's tzdata if it is newer than the built-in copy.
 pub fn load() {
     let folder = std::env::var_os("TZDIR").map_or_else(|| PathBuf::from(FOLDER), PathBuf::from);
     let index = std::fs::read_to_string(folder.join("tzdata.zi")).unwrap_or_default();

@@ -1,15 +1,15 @@
-//! Errors of calls: what went wrong, and whether the other side can have done what was asked.
+//! Errors of calls to other instances, which also say whether the request may have been executed.
 
 use model::{Code, Error};
 
-/// What is known about the request.
+/// How far a failed request got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// The request did not leave this instance: nothing was done.
     NotSent,
-    /// The request was handed to the network and no answer came: it may have been carried out, or still be.
+    /// The request was sent and no response came: it may have been executed, or may still be.
     Sent,
-    /// The other side answered with this error.
+    /// The other side responded with this error.
     Answered,
 }
 
@@ -37,12 +37,12 @@ impl CallError {
         self.error
     }
 
-    /// The error for a write: without an answer its outcome is `Unknown`.
+    /// The error for a write: without a response, its outcome is `Unknown`.
     pub fn for_write(self) -> Error {
         match self.fate {
             Fate::NotSent | Fate::Answered => self.error,
             Fate::Sent => {
-                Error::new(Code::Unknown, format!("the write may have happened or not: {}", self.error.message))
+                Error::new(Code::Unknown, format!("the write may or may not have happened: {}", self.error.message))
                     .with_hint("read before trying again")
             }
         }

@@ -1,5 +1,5 @@
-//! Deadlines of calls without a timer for each: one fiber sleeps until the earliest deadline it knows, then looks
-//! through everything under way. A call that is answered in time has cost one comparison.
+//! Call timeouts without a timer for each call: one fiber sleeps until the earliest known deadline, then scans all
+//! calls in flight. A call that completes in time costs one comparison.
 
 use crate::host::clock::{Deadline, now_s};
 use crate::host::fiber::{self, FiberHandle};
@@ -7,12 +7,12 @@ use model::Result;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
-/// Two scans are at least this far apart, which also is how late a call may time out.
+/// The minimum interval between scans, and so the most by which a timeout can be late.
 const SCAN_GAP_S: f64 = 0.002;
 
-/// Something with deadlines.
+/// A collection of calls with deadlines.
 pub trait Expire {
-    /// Ends what is late; returns the earliest deadline of the rest.
+    /// Fails the overdue calls and returns the earliest remaining deadline.
     fn expire(&self) -> Deadline;
 }
 
@@ -39,7 +39,7 @@ impl Expiry {
         self.watched.borrow_mut().push(watched);
     }
 
-    /// Makes sure that the fiber looks when `deadline` has passed.
+    /// Makes sure that a scan runs once `deadline` has passed.
     #[inline]
     pub fn note(&self, deadline: Deadline) {
         if deadline < self.earliest.get() {
@@ -61,8 +61,8 @@ impl Expiry {
             watched.retain(|weak| weak.strong_count() > 0);
             watched.iter().filter_map(Weak::upgrade).collect()
         };
-        for something in watched {
-            let next = something.expire();
+        for calls in watched {
+            let next = calls.expire();
             self.earliest.set(self.earliest.get().min(next));
         }
     }

@@ -1,13 +1,12 @@
-//! The connections over which followers get their rows. Tarantool sends each row by itself, in a packet of its own that
-//! wakes the follower. Without TCP_NODELAY the kernel keeps rows back while an earlier one is not acknowledged, and
-//! sends them together: under load less work on both sides and a shorter way for all of them, and no wait where one row
-//! is on its way at a time.
+//! TCP tuning of replication connections. Tarantool sends each row in its own packet, which wakes the follower. With
+//! TCP_NODELAY off, the kernel holds rows back while an earlier one is unacknowledged and then sends them together.
+//! Under load that means less work on both sides and lower latency; a single row in flight is not delayed.
 //!
-//! The kernel delays acknowledgements by 40 ms unless there is an answer to go with, and Tarantool's applier answers
-//! whole transactions only. So a follower has its kernel acknowledge what came in each turn of its loop: else the
-//! second row of a transaction would wait for that of the first.
+//! The kernel delays an ACK by 40 ms unless it can go with a response, and Tarantool's applier responds only to whole
+//! transactions. So a follower sets TCP_QUICKACK in each loop turn; otherwise the second row of a transaction would
+//! wait for the ACK of the first.
 //!
-//! Where the way is long a row would wait for most of a round trip, so it is done between near neighbours only.
+//! Over a long distance a row would wait for most of a round trip, so this is done only between nearby instances.
 
 use crate::host::{clock, lua as host_lua, turn};
 use std::cell::{Cell, OnceCell, RefCell};
@@ -15,7 +14,7 @@ use std::collections::BTreeSet;
 use std::ffi::c_int;
 use tarantool::ffi::lua::lua_State;
 
-/// A longer round trip is worth more than what is saved.
+/// With a longer round trip, the added delay outweighs the saving.
 const NEAR_US: u32 = 500;
 
 /// `core.follower_connected(fd)`, called by Tarantool's trigger when a connection is known to be a follower's.
@@ -26,15 +25,15 @@ pub unsafe extern "C-unwind" fn follower_connected(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     let Some(fd) = (unsafe { host_lua::uint_arg(l, 1) }).and_then(|fd| c_int::try_from(fd).ok()) else { return 0 };
     if round_trip_us(fd).is_some_and(|us| us < NEAR_US) {
-        // It fails on a connection that has ended.
+        // This fails on a closed connection, which is harmless.
         set(fd, libc::TCP_NODELAY, 0);
     }
     0
 }
 
-/// How long the kernel found the way there and back; None for what is no TCP connection.
+/// Returns the kernel's estimate of the round-trip time; None if `fd` is not a TCP connection.
 fn round_trip_us(fd: c_int) -> Option<u32> {
-    // SAFETY: numbers only, for which zero is a value.
+    // SAFETY: the structure has only integers, so zero is valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut size = size_of::<libc::tcp_info>() as libc::socklen_t;
     // SAFETY: the pointer and size describe `info`.
@@ -43,7 +42,7 @@ fn round_trip_us(fd: c_int) -> Option<u32> {
     (result == 0).then_some(info.tcpi_rtt)
 }
 
-/// How often it is looked whether the connections are still there: Tarantool does not tell when it makes another.
+/// The interval between checks of the connections: Tarantool does not report when it reconnects.
 const LOOK_S: f64 = 1.0;
 
 thread_local! {
@@ -52,14 +51,14 @@ thread_local! {
 
 #[derive(Default)]
 struct Following {
-    /// The ports of the members that are followed.
+    /// The ports of the upstream members.
     ports: RefCell<BTreeSet<u16>>,
-    /// Connections that Tarantool has made to them.
+    /// Tarantool's connections to them.
     sockets: RefCell<Vec<c_int>>,
     next_look_s: Cell<f64>,
 }
 
-/// From now on this instance follows the members that listen at these ports, if any.
+/// Sets the ports of the members that this instance replicates from.
 pub fn follow(ports: BTreeSet<u16>) {
     let following = FOLLOWING.with(|cell| {
         *cell.get_or_init(|| {
@@ -83,7 +82,7 @@ fn acknowledge() {
         following.next_look_s.set(now_s + LOOK_S);
         let mut sockets = following.sockets.borrow_mut();
         sockets.retain(|fd| is_appliers(*fd, &ports));
-        // There may be thousands of others.
+        // Scan all descriptors only when a connection is missing: there may be thousands.
         if sockets.len() < ports.len() {
             *sockets = descriptors().filter(|fd| is_appliers(*fd, &ports)).collect();
         }
@@ -99,15 +98,14 @@ fn descriptors() -> impl Iterator<Item = c_int> {
     entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
 }
 
-/// Whether it is a connection to one of these ports, and none of our sockets, which have a time of their own after
-/// which they give up.
+/// Whether `fd` is an applier's connection: one to these ports without TCP_USER_TIMEOUT, which our own sockets set.
 fn is_appliers(fd: c_int, ports: &BTreeSet<u16>) -> bool {
-    // SAFETY: numbers only, for which zero is a value.
+    // SAFETY: the structure has only integers, so zero is valid.
     let mut peer: libc::sockaddr_in6 = unsafe { std::mem::zeroed() };
     let mut size = size_of::<libc::sockaddr_in6>() as libc::socklen_t;
     // SAFETY: the pointer and size describe `peer`.
     let is_connected = unsafe { libc::getpeername(fd, (&raw mut peer).cast(), &raw mut size) } == 0;
-    // The port is at the same place in addresses of both kinds.
+    // The port is at the same offset in IPv4 and IPv6 addresses.
     let is_inet = [libc::AF_INET, libc::AF_INET6].contains(&c_int::from(peer.sin6_family));
     is_connected
         && is_inet

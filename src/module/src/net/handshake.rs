@@ -1,5 +1,5 @@
-//! The beginning of a connection, as its client: greeting, proof that we know the password, and for members the
-//! exchange of identities.
+//! The client side of a connection's handshake: the greeting, authentication and, between members, the exchange of
+//! identities.
 
 use super::socket::Socket;
 use crate::host::clock::Deadline;
@@ -11,16 +11,16 @@ use wire::inbound::Inbound;
 use wire::scramble::scramble;
 
 const SECRETS_DIFFER: &str =
-    "all instances of a cluster need the same cluster_secret; or this is none of its instances";
-/// The handshake has one request under way at a time.
+    "all instances of a cluster need the same cluster_secret; also check that the address belongs to this cluster";
+/// The handshake has one request in flight at a time.
 const SYNC: u64 = 1;
 
-/// Presents this instance to the other side of a new connection, and checks who that is.
+/// Identifies this instance to the other side of a new connection, and verifies the other side's identity.
 pub trait Verifier {
     /// The procedure to call first at `address`, and its arguments.
     fn introduction(&self, address: &str) -> Result<(&'static str, Vec<u8>)>;
 
-    /// Judges the answer of a server whose greeting named `greeted_as`. Returns the UUID of the instance.
+    /// Checks the response of a server whose greeting had the UUID `greeted_as`. Returns the instance's UUID.
     ///
     /// Errors: why the connection must not be used.
     fn verify(&self, greeted_as: &str, answer: Result<Vec<u8>>) -> Result<String>;
@@ -35,9 +35,9 @@ pub struct Opened {
     pub instance: Option<String>,
 }
 
-/// Connects to `address` and proves to be `user`.
+/// Connects to `address` and authenticates as `user`.
 ///
-/// Errors: `Unreachable`, `Timeout`; `AccessDenied` when the password is not the server's; those of the verifier.
+/// Errors: `Unreachable`, `Timeout`; `AccessDenied` for a wrong password; those of the verifier.
 pub fn connect(
     address: &str,
     (user, password): (&str, &str),
@@ -79,9 +79,7 @@ impl Opened {
             let Some(frame) = inbound.frame()? else { return Ok(None) };
             match frame.answer()? {
                 Answer::Values(values) if frame.sync == SYNC => Ok(Some(Ok(values.to_vec()))),
-                Answer::Values(_) => {
-                    Err(Error::new(Code::Unreachable, "the answer is to a question that was not asked"))
-                }
+                Answer::Values(_) => Err(Error::new(Code::Unreachable, "the response does not match the request")),
                 Answer::Error(number, text) => Ok(Some(Err(from_wire(number, &text)))),
             }
         })

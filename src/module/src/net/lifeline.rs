@@ -1,9 +1,8 @@
-//! A connection on which nothing is asked, by which the end of a process is known for certain.
+//! An idle connection that detects with certainty that another process has exited.
 //!
-//! The machine of a process that ends closes its connections: in order, unless something arrived there that was not
-//! read. While a process that was killed gives its memory back, requests do arrive, so connections that carry them end
-//! with a reset. A firewall that rejects packets can send just that for a process that lives; the end of a stream it
-//! can not.
+//! When a process exits, the kernel closes its connections with FIN, or with RST if they have unread data. Requests
+//! keep arriving while a killed process releases its memory, so busy connections end with RST. A firewall that rejects
+//! packets can send RST for a live process too, but never FIN. So only a connection without traffic gives proof.
 
 use super::socket::Socket;
 use crate::host::fiber::{self, FiberHandle};
@@ -14,15 +13,15 @@ use std::rc::Rc;
 
 /// How long an attempt to connect may take.
 const CONNECT_MS: u64 = 1_000;
-/// More than Tarantool says by itself.
+/// More than the greeting, which is all that Tarantool sends unprompted.
 const GREETING_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Nothing is known of the process.
+    /// Nothing is known about the process.
     Absent,
     Held,
-    /// The other side closed the last connection in order.
+    /// The other side closed the last connection with FIN.
     Closed,
 }
 
@@ -39,7 +38,7 @@ impl Lifeline {
         Ok(Rc::new(Self { address, state, changed: Event::new()?, fiber: RefCell::new(None) }))
     }
 
-    /// The process is there: connects, if there is no connection. Does not wait for it.
+    /// Starts to connect, unless already connected. Call when the process is known to be alive. Does not wait.
     pub fn hold(self: &Rc<Self>) {
         if self.fiber.borrow().as_ref().is_some_and(FiberHandle::is_running) {
             return;
@@ -48,16 +47,16 @@ impl Lifeline {
         let lifeline = Rc::clone(self);
         match fiber::spawn("pico_lifeline", move || lifeline.watch()) {
             Ok(fiber) => *self.fiber.borrow_mut() = Some(fiber),
-            Err(error) => log::warn!("the end of {} would not be noticed at once: {error}", self.address),
+            Err(error) => log::warn!("cannot watch for the exit of the process at {}: {error}", self.address),
         }
     }
 
     fn watch(&self) {
         let Ok(socket) = Socket::connect(&self.address, Deadline::after_ms(CONNECT_MS)) else { return };
         self.state.set(State::Held);
-        let mut room = [0; GREETING_BYTES];
+        let mut buffer = [0; GREETING_BYTES];
         let end = loop {
-            match socket.read(&mut room) {
+            match socket.read(&mut buffer) {
                 Ok(Some(0)) => break State::Closed,
                 Ok(Some(_)) => {}
                 Ok(None) if fiber::is_cancelled() => break State::Absent,
@@ -69,7 +68,7 @@ impl Lifeline {
         self.changed.notify_all();
     }
 
-    /// Whether the process closed its last connection in order; waits for the end of one that stands.
+    /// Whether the process closed the last connection with FIN. If it is still open, waits until the deadline.
     pub fn was_closed(&self, deadline: Deadline) -> bool {
         while self.state.get() == State::Held && !deadline.has_passed() && !fiber::is_cancelled() {
             self.changed.wait(deadline);

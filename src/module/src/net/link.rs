@@ -1,7 +1,7 @@
-//! One established connection: its two buffers, what is under way on it, and the two fibers that write and read it.
+//! One established connection: its buffers, its requests in flight, and the two fibers that write and read it.
 //!
-//! A request that was appended may have been carried out as soon as a byte of its chunk was given to the kernel; before
-//! that, a broken connection proves that it was not. After a link is broken it stays so; the peer makes a new one.
+//! A request may have been executed as soon as one byte of its chunk has been passed to the kernel. If the connection
+//! breaks before that, it certainly was not. A broken link stays broken; the `Peer` creates a new one.
 
 mod parts;
 
@@ -23,29 +23,29 @@ use wire::outbound::{ChunkId, Outbound, SLICES_MAX};
 use wire::parts::PART_BYTES;
 use wire::slots::{Key, Slots};
 
-/// Fibers that wait for an answer on one link; more wait for room.
+/// The most fibers that wait for a response on one link; further ones wait for capacity.
 const WAITING_MAX: usize = 16 << 10;
-/// Frames without an answer, also of calls whose callers gave up.
+/// The most frames without a response, including those whose callers have given up.
 const FRAMES_MAX: usize = 16 << 10;
-/// Bytes that wait to be written; more calls wait for room, and one-way messages are refused.
+/// The most unwritten bytes. Beyond it calls wait for capacity, and one-way messages are refused.
 const OUTBOUND_BYTES_MAX: usize = 64 << 20;
-/// Reads that fill the whole buffer, one after the other, before other fibers get their turn.
+/// The number of consecutive reads that fill the whole buffer after which the reader yields.
 const FULL_READS_MAX: usize = 8;
-/// What one frame takes of arguments: instances of older versions have no other way for a large request.
+/// The size limit of one frame's arguments, and so of any request to an older version that does not accept parts.
 pub const ARGS_BYTES_MAX: usize = wire::FRAME_BYTES_MAX / 2;
-/// The key that one-way messages carry: no fiber waits for their answers.
+/// The sync of one-way messages: no fiber waits for their responses.
 const NO_SYNC: Key = 0;
 
 type Outcome = Result<Vec<u8>, CallError>;
 
-/// A fiber that waits for an answer.
+/// A fiber that waits for a response.
 struct Wait {
     waiter: Waiter,
     deadline: Deadline,
     outcome: Option<Outcome>,
 }
 
-/// A request that has not been answered.
+/// A request that has no response yet.
 struct Frame {
     chunk: ChunkId,
     content: Content,
@@ -53,11 +53,11 @@ struct Frame {
 
 enum Content {
     Call(Key),
-    /// The waits of a batch's operations, in their order.
+    /// The keys of the fibers that wait for a batch's operations, in order.
     Batch(Vec<Key>),
 }
 
-/// Operations of this loop turn that leave together.
+/// The operations of this loop turn that are sent together.
 #[derive(Default)]
 struct Batch {
     args: BatchArgs,
@@ -68,23 +68,23 @@ pub struct Link {
     address: String,
     socket: Socket,
     outbound: RefCell<Outbound>,
-    /// The batches, by durability: what needs only the master's log does not wait for what needs more.
+    /// One batch for each durability level, so that a write that needs only the master's WAL does not wait for others.
     batches: [RefCell<Batch>; Durability::ALL.len()],
     waits: RefCell<Slots<Wait>>,
     frames: RefCell<Slots<Frame>>,
-    /// Whether there is something to write, and the writer was told.
+    /// Whether the writer has been woken for pending data.
     write_requested: Cell<bool>,
     writer: RefCell<Option<FiberHandle>>,
     room: Event,
     waiting_for_room: Cell<usize>,
     broken: RefCell<Option<Error>>,
     was_closed: Cell<bool>,
-    /// The protocol that the other side reads; None before it was asked.
+    /// The other side's protocol version; None until it is queried.
     protocol: Cell<Option<u64>>,
     expiry: Rc<Expiry>,
 }
 
-/// Takes the wait away when its fiber stops waiting, for whatever reason.
+/// Unregisters a waiting fiber when it stops waiting, for any reason.
 struct Registered<'a> {
     link: &'a Link,
     key: Key,
@@ -157,7 +157,7 @@ impl Link {
         self.await_outcome(&wait)
     }
 
-    /// Appends a call, for whose answer the fiber can wait.
+    /// Queues a call and returns the handle with which to wait for its response.
     fn push_call(
         &self,
         procedure: &str,
@@ -171,8 +171,8 @@ impl Link {
         Ok(wait)
     }
 
-    /// Adds `operation` to the batch of its durability that leaves at the end of this loop turn, and waits for its
-    /// answer.
+    /// Adds `operation` to the batch for its durability, which is sent at the end of this loop turn, and waits for its
+    /// result.
     pub fn operate(&self, operation: &[u8], durability: Durability, deadline: Deadline) -> Outcome {
         if operation.len() > PART_BYTES {
             return self.operate_alone(operation, deadline);
@@ -193,7 +193,7 @@ impl Link {
         self.await_outcome(&wait)
     }
 
-    /// Appends a call for whose answer no fiber waits, before all others. Never yields.
+    /// Queues a one-way call ahead of all others. Never yields.
     pub fn send(&self, procedure: &str, args: &[u8]) -> Result<(), CallError> {
         self.check_up()?;
         if self.outbound.borrow().len_bytes() + args.len() > OUTBOUND_BYTES_MAX {
@@ -204,7 +204,7 @@ impl Link {
         Ok(())
     }
 
-    /// Ends the connection; fibers that wait get `cause`.
+    /// Closes the connection; waiting fibers fail with `cause`.
     pub fn break_off(&self, cause: Error) {
         if self.is_broken() {
             return;
@@ -212,7 +212,7 @@ impl Link {
         *self.broken.borrow_mut() = Some(cause.clone());
         self.socket.shut_down();
         self.fail_frames(&cause);
-        // What is left has not even become a frame.
+        // The remaining operations were never put into a frame.
         for wait in self.waits.borrow_mut().iter_mut() {
             settle(wait, Err(CallError::not_sent(cause.clone())));
         }
@@ -222,7 +222,7 @@ impl Link {
         }
     }
 
-    /// Tells the waits of all frames, apart by whether a byte of them can have left.
+    /// Fails the callers of all frames, as `Sent` or `NotSent` depending on whether any of their bytes were written.
     fn fail_frames(&self, cause: &Error) {
         let outbound = self.outbound.borrow();
         let mut waits = self.waits.borrow_mut();
@@ -253,7 +253,7 @@ impl Link {
     }
 
     fn congested(&self) -> Error {
-        Error::new(Code::LimitExceeded, format!("too many requests wait for {} already", self.address))
+        Error::new(Code::LimitExceeded, format!("too many requests are waiting for {}", self.address))
     }
 
     fn wait_for_room(&self, deadline: Deadline) -> Result<(), CallError> {
@@ -287,16 +287,16 @@ impl Link {
         Ok(Registered { link: self, key })
     }
 
-    /// Parks the fiber until its wait has an outcome: an answer, a break or its deadline.
+    /// Parks the fiber until the response arrives, the link breaks or the deadline passes.
     fn await_outcome(&self, wait: &Registered<'_>) -> Outcome {
         loop {
             match self.waits.borrow_mut().get_mut(wait.key) {
-                Some(tenant) => {
-                    if let Some(outcome) = tenant.outcome.take() {
+                Some(pending) => {
+                    if let Some(outcome) = pending.outcome.take() {
                         return outcome;
                     }
                 }
-                None => return Err(CallError::sent(Error::internal("a call lost its place"))),
+                None => return Err(CallError::sent(Error::internal("a waiting call is no longer registered"))),
             }
             if fiber::is_cancelled() {
                 return Err(CallError::sent(cancelled()));
@@ -353,7 +353,7 @@ impl Link {
         }
     }
 
-    /// The writing fiber: once a loop turn, after the fibers that had something to say.
+    /// The writer fiber: writes once in each loop turn, after the fibers that queued requests.
     fn write_all(&self) {
         while !self.is_broken() && !fiber::is_cancelled() {
             if !self.write_requested.replace(false) {
@@ -388,7 +388,7 @@ impl Link {
         Ok(())
     }
 
-    /// The reading fiber: until the connection breaks; returns why.
+    /// The reader fiber: runs until the connection breaks, and returns the cause.
     fn read_all(&self, mut inbound: Inbound) -> Error {
         let mut full_reads = 0usize;
         loop {
@@ -397,7 +397,7 @@ impl Link {
             }
             // Tarantool 3 cancels all fibers when the process ends, and waits for them.
             if fiber::is_cancelled() {
-                return self.lost(&"this process ends");
+                return self.lost(&"this process is exiting");
             }
             let room = inbound.room();
             let room_bytes = room.len();
@@ -428,7 +428,7 @@ impl Link {
         }
     }
 
-    /// Whether the other side ended the connection.
+    /// Whether the other side closed or reset the connection.
     pub fn was_closed(&self) -> bool {
         self.was_closed.get()
     }
@@ -446,7 +446,7 @@ impl Link {
             let Some(request) = self.frames.borrow_mut().remove(sync) else { continue };
             match answer {
                 Ok(answer) => self.deliver(request.content, answer),
-                // It concerns no other request, and what was asked for may have been done.
+                // This affects no other request, and the request may have been executed.
                 Err(error) => self.settle_all(request.content.keys(), &CallError::sent(error)),
             }
             self.tell_room();
@@ -455,21 +455,21 @@ impl Link {
     }
 
     fn unreadable(&self, cause: &Error) -> Error {
-        let message = format!("the answer of {} can not be read: {}", self.address, cause.message);
+        let message = format!("cannot decode the response from {}: {}", self.address, cause.message);
         Error::new(Code::Unreachable, message)
     }
 
     fn answer_too_large(&self, bytes: usize) -> Error {
         let (mib, max) = (bytes >> 20, wire::FRAME_BYTES_MAX >> 20);
-        let message = format!("{} answered with {mib} MiB, and at most {max} are taken", self.address);
-        Error::new(Code::LimitExceeded, message).with_hint("ask for less at once")
+        let message = format!("the response from {} is {mib} MiB, but the limit is {max} MiB", self.address);
+        Error::new(Code::LimitExceeded, message).with_hint("request less data at a time")
     }
 
     fn meaningless(&self) -> Error {
-        Error::internal(format!("{} answered a batch in a way that has no meaning", self.address))
+        Error::internal(format!("{} sent a malformed response to a batch", self.address))
     }
 
-    /// Hands an answer to the fibers that wait for it.
+    /// Delivers a response to the fibers that wait for it.
     fn deliver(&self, content: Content, answer: Answer<'_>) {
         match (content, answer) {
             (Content::Call(key), answer) => {
@@ -514,10 +514,10 @@ fn outcome_of(answer: Answer<'_>) -> Outcome {
 }
 
 fn cancelled() -> Error {
-    Error::new(Code::Cancelled, "the fiber was cancelled while it waited for another instance")
+    Error::new(Code::Cancelled, "the fiber was cancelled while waiting for another instance")
 }
 
-/// Gives a wait its outcome, unless it has one, and wakes its fiber.
+/// Sets a waiting call's outcome, unless it already has one, and wakes its fiber.
 fn settle(wait: &mut Wait, outcome: Outcome) {
     if wait.outcome.is_none() {
         wait.outcome = Some(outcome);

@@ -1,9 +1,9 @@
-//! A small IPROTO server for the time before `box.cfg`, when an instance must already answer others that look for their
-//! cluster.
+//! A small IPROTO server for the time before `box.cfg`, when an instance must already respond to others that are
+//! looking for their cluster.
 //!
-//! It serves other instances, which must prove to know the cluster's secret before anything else: a callback answers
-//! their calls. `admin` is told what the instance waits for, whatever the request. Connections are few, requests small
-//! and silences short. `stop` ends all of it, so that `box.cfg` can listen on the same address.
+//! Other instances authenticate with the cluster secret, and a callback handles their calls. Any request by `admin`
+//! gets an error that says what the instance is waiting for. Connections, request size and idle time are limited.
+//! `stop` closes everything, so that `box.cfg` can listen on the same address.
 
 use super::SERVICE_USER;
 use super::socket::{Listener, Socket};
@@ -25,10 +25,10 @@ const HANDSHAKE_TIMEOUT_MS: u64 = 3_000;
 const IDLE_TIMEOUT_MS: u64 = 30_000;
 const WRITE_TIMEOUT_MS: u64 = 5_000;
 const BIND_TIMEOUT_MS: u64 = 5_000;
-/// The pause after `accept` failed for want of descriptors or memory.
+/// The pause after `accept` failed for lack of descriptors or memory.
 const ACCEPT_PAUSE_S: f64 = 0.05;
 
-/// Answers a call: `(function, args) -> one MessagePack object`. May yield.
+/// Handles a call: `(function, args) -> one MessagePack object`. May yield.
 pub type Answerer = dyn Fn(&str, &[u8]) -> Result<Vec<u8>>;
 
 const ADMIN: &str = "admin";
@@ -37,7 +37,7 @@ const ADMIN: &str = "admin";
 pub struct Passwords {
     /// The password of other instances: the cluster's secret.
     pub service: String,
-    /// The password of `admin`, who can not log in without one.
+    /// The password of `admin`, who cannot log in without one.
     pub admin: Option<String>,
 }
 
@@ -49,7 +49,7 @@ enum User {
 }
 
 impl Passwords {
-    /// The user whose password the other side knows.
+    /// Returns the user if the proof matches that user's password.
     fn identify(&self, name: &str, salt: &Scramble, proof: &[u8]) -> Option<User> {
         let (user, password) = match name {
             SERVICE_USER => (User::Instance, Some(&self.service)),
@@ -69,7 +69,7 @@ pub struct MiniServer {
 struct State {
     passwords: Passwords,
     answer: Box<Answerer>,
-    /// What the instance waits for, as a clause.
+    /// Describes what the instance is waiting for.
     waits: Box<dyn Fn() -> String>,
     stopping: Cell<bool>,
     listener: RefCell<Option<Rc<Listener>>>,
@@ -80,7 +80,7 @@ struct State {
 }
 
 impl State {
-    /// Whether the running fiber is to end. Tarantool 3 cancels all fibers when the process ends, and waits for them.
+    /// Whether the running fiber must exit. Tarantool 3 cancels all fibers when the process exits, and waits for them.
     fn is_over(&self) -> bool {
         self.stopping.get() || fiber::is_cancelled()
     }
@@ -106,7 +106,7 @@ impl Drop for Running {
 impl MiniServer {
     /// Listens on `host:port`.
     ///
-    /// Errors: `Config` when the address can not be bound.
+    /// Errors: `Config` when the address cannot be bound.
     pub fn start(
         listen: &str,
         passwords: Passwords,
@@ -165,7 +165,7 @@ fn accept_all(running: Running, listener: Rc<Listener>) {
                 listener.wait();
             }
             Err(error) => {
-                log::warn!("the discovery server can not accept a connection: {error}");
+                log::warn!("the discovery server cannot accept a connection: {error}");
                 fiber::sleep(ACCEPT_PAUSE_S);
             }
         }
@@ -212,13 +212,13 @@ fn serve(state: &State, socket: &Socket) -> Result<()> {
         })?;
         socket.write_all(&out, Deadline::after_ms(WRITE_TIMEOUT_MS))?;
         if user.is_none() {
-            return Err(Error::new(Code::AccessDenied, "the other side does not know the password"));
+            return Err(Error::new(Code::AccessDenied, "the client did not authenticate"));
         }
     }
     Ok(())
 }
 
-/// The answer to one request: an object for a call, none for the others.
+/// Returns the response to one request: an object for a call, None for other requests.
 fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<User>) -> Result<Option<Vec<u8>>> {
     match (frame.code, *user) {
         (request::AUTH, _) => {
@@ -240,7 +240,7 @@ fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<
 }
 
 fn fill_random(bytes: &mut [u8]) -> Result<()> {
-    // SAFETY: the pointer and length describe `bytes`; for so few the call neither blocks nor stops short.
+    // SAFETY: the pointer and length describe `bytes`; such a small request neither blocks nor is cut short.
     let count = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
     if count == bytes.len() as isize { Ok(()) } else { Err(Error::internal("the kernel gave no random bytes")) }
 }

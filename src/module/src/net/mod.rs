@@ -1,11 +1,11 @@
 //! Connections between instances, in the tx thread's fibers.
 //!
-//! A `Pool` has one `Peer` for each address; a peer connects when it is first needed and again after a break. Calls of
-//! all fibers share the peer's `Link`: they append to its outbound buffer, one fiber writes it once a loop turn,
-//! another takes the answers apart and wakes the fibers that wait. Single operations of a loop turn travel together as
+//! A `Pool` has one `Peer` for each address; a peer connects on first use and reconnects after a break. All fibers
+//! share the peer's `Link`: they append calls to its outbound buffer, one fiber writes that once in each loop turn, and
+//! another parses the responses and wakes the callers. The single-key operations of a loop turn are sent together as
 //! one call.
 //!
-//! `mini_server` is the other end before `box.cfg`, when Tarantool's own server does not listen yet.
+//! `discovery_server` is the server side before `box.cfg`, when Tarantool's own server is not listening yet.
 
 pub mod error;
 mod expiry;

@@ -1,4 +1,4 @@
-//! Another instance by its address: connected when it is needed, and again after a break, with growing pauses.
+//! The connection to another instance's address: opened on demand, and reopened after a break with exponential backoff.
 //!
 //! Requests through a `Peer` go to any member of the cluster that runs at the address. Those for one particular instance
 //! go through an `InstancePeer`, which shares the connection.
@@ -27,7 +27,7 @@ enum State {
         retry_after: Deadline,
         cause: Option<Error>,
     },
-    /// With the cause of the last failure.
+    /// Holds the cause of the last failure.
     Connecting(Option<Error>),
     Up(Rc<Link>),
     /// Taken out of the pool; never connects again.
@@ -38,12 +38,12 @@ pub struct Peer {
     address: String,
     shared: Rc<Shared>,
     state: RefCell<State>,
-    /// The state has left `Connecting`.
+    /// Fires when the state leaves `Connecting`.
     settled: Event,
     pause_ms: Cell<u64>,
     was_closed: Cell<bool>,
     lifeline: Rc<Lifeline>,
-    /// Whether calls do not wait for a connection, as it is not expected to come.
+    /// Whether calls fail at once instead of waiting for a connection, because none is expected.
     is_given_up: Cell<bool>,
     /// The UUID of the instance that the last connection led to; None in a pool that does not verify.
     instance: RefCell<Option<String>>,
@@ -77,9 +77,9 @@ impl InstancePeer {
         self.link(deadline)?.operate(operation, durability, deadline)
     }
 
-    /// Whether an operation of this size reaches the instance.
+    /// Checks that the instance accepts an operation of this size.
     ///
-    /// Errors: `LimitExceeded` when it does not, and what keeps this from being known.
+    /// Errors: `LimitExceeded` when it does not; any error from querying its protocol version.
     pub fn check_size(&self, bytes: usize, deadline: Deadline) -> Result<(), CallError> {
         self.link(deadline)?.check_size(bytes, deadline)
     }
@@ -91,7 +91,7 @@ impl InstancePeer {
         }
         // As in `Peer::link`: a caller that tries again at once must not keep the event loop from running.
         fiber::sleep_zero();
-        let message = format!("another instance than the one in the catalog runs at {}", self.peer.address);
+        let message = format!("the instance at {} is not the one in the catalog", self.peer.address);
         Err(CallError::not_sent(Error::new(Code::Unreachable, message)))
     }
 }
@@ -111,7 +111,7 @@ impl Peer {
         }))
     }
 
-    /// This peer as the instance with the given UUID.
+    /// Returns a handle that sends requests only if the instance at this address has the given UUID.
     pub fn expecting(self: Rc<Self>, uuid: &str) -> InstancePeer {
         InstancePeer { peer: self, uuid: uuid.to_owned() }
     }
@@ -124,19 +124,19 @@ impl Peer {
         self.link(deadline).map(|_| self.instance.borrow().clone())
     }
 
-    /// Whether the last connection that stood was closed or reset by the other side, and there was none since. A
-    /// network that fails does not do that; a process that ends does, and so may a firewall.
+    /// Whether the other side closed or reset the last connection, and there has been none since. A network failure
+    /// does not do that; an exiting process does, and a firewall may.
     pub fn was_closed(&self) -> bool {
         self.was_closed.get()
     }
 
-    /// Notes that the process was heard: from now on `has_ended` knows.
+    /// Starts watching for the exit of the process, for `has_exited`. Call after it has responded.
     pub fn watch_end(&self) {
         self.lifeline.hold();
     }
 
-    /// Whether the process closed a connection in order and took none since, which together with a refusal of new ones
-    /// is its end for certain. Waits for it until the deadline.
+    /// Whether the process closed the watch connection with FIN and has accepted none since; waits for that until the
+    /// deadline. Together with refused connections, this proves that it has exited.
     pub fn has_ended(&self, deadline: Deadline) -> bool {
         self.lifeline.was_closed(deadline)
     }
@@ -153,20 +153,20 @@ impl Peer {
         self.link(deadline)?.call(procedure, args, priority, deadline)
     }
 
-    /// Whether the instance reads what this protocol brought.
+    /// Whether the instance supports this protocol version.
     ///
-    /// Errors: what keeps this from being known.
+    /// Errors: any error from querying its version.
     pub fn reads(self: &Rc<Self>, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
         self.link(deadline)?.reads(protocol, deadline)
     }
 
-    /// Sends a call whose answer is ignored, before all others. Never waits: without a connection the message is lost,
-    /// and an attempt to connect begins.
+    /// Sends a one-way call ahead of all others. Never waits: without a connection the message is lost, and a
+    /// connection attempt starts.
     pub fn send(self: &Rc<Self>, procedure: &str, args: &[u8]) -> Result<(), CallError> {
         self.link_now()?.send(procedure, args)
     }
 
-    /// Begins to connect, if that has not happened and is not too early. Never waits.
+    /// Starts to connect, unless already connected, connecting or backing off. Never waits.
     pub fn connect(self: &Rc<Self>) {
         if let State::Down { retry_after, .. } = &*self.state.borrow()
             && !retry_after.has_passed()
@@ -183,7 +183,7 @@ impl Peer {
         }
     }
 
-    /// Connects at once, however often that has failed: the peer is known to be there.
+    /// Resets the backoff and connects at once. Call when the peer is known to be up.
     pub fn retry_now(self: &Rc<Self>) {
         if let State::Down { retry_after, .. } = &mut *self.state.borrow_mut() {
             *retry_after = Deadline::after_ms(0);
@@ -192,7 +192,7 @@ impl Peer {
         self.connect();
     }
 
-    /// The link as it is, or why there is none.
+    /// Returns the link if it is up; otherwise starts to connect and returns an error.
     fn link_now(self: &Rc<Self>) -> Result<Rc<Link>, CallError> {
         if let State::Up(link) = &*self.state.borrow() {
             return Ok(Rc::clone(link));
@@ -201,7 +201,7 @@ impl Peer {
         Err(CallError::not_sent(self.why_down()))
     }
 
-    /// The link, after connecting if need be.
+    /// Returns the link, connecting first if needed.
     fn link(self: &Rc<Self>, deadline: Deadline) -> Result<Rc<Link>, CallError> {
         if let Ok(link) = self.link_now() {
             return Ok(link);
@@ -213,7 +213,7 @@ impl Peer {
         if let State::Up(link) = &*self.state.borrow() {
             return Ok(Rc::clone(link));
         }
-        // A caller that tries again at once must not keep the loop from the event that it waits for.
+        // Yield, so that a caller that retries at once does not keep the event loop from running.
         fiber::sleep_zero();
         Err(CallError::not_sent(self.why_down()))
     }
@@ -282,7 +282,7 @@ impl Peer {
             _ => false,
         };
         let pause_ms = self.pause_ms.get();
-        // A connection that stood and broke is tried again at once.
+        // An established connection that broke is retried at once.
         let retry_after = Deadline::after_ms(if was_up { 0 } else { pause_ms });
         self.pause_ms.set((pause_ms * 2).min(PAUSE_MAX_MS));
         self.state.replace(State::Down { retry_after, cause: Some(cause.clone()) });
@@ -290,8 +290,8 @@ impl Peer {
         self.shared.tell(&self.address, if was_up { LinkEvent::Down } else { LinkEvent::Failed });
     }
 
-    /// Ends all waits for answers, and for a connection until there is one again: requests fail at once, and each tries
-    /// to connect.
+    /// Fails all waiting calls. Until a connection succeeds again, requests fail at once and each starts a connection
+    /// attempt.
     pub fn give_up(&self, cause: Error) {
         self.is_given_up.set(true);
         let link = match &*self.state.borrow() {
@@ -304,7 +304,7 @@ impl Peer {
         }
     }
 
-    /// Breaks the connection and never makes another.
+    /// Closes the connection for good.
     pub(super) fn close(&self) {
         self.lifeline.stop();
         if let State::Up(link) = self.state.replace(State::Closed) {

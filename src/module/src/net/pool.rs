@@ -1,4 +1,4 @@
-//! All peers of this instance, by address, and the listeners that are told when a connection comes or goes.
+//! All peers of this instance, by address, and the listeners for their connection events.
 
 use super::expiry::Expiry;
 use super::handshake::Verifier;
@@ -9,21 +9,21 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// What happened to a connection.
+/// A change in a connection's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// The connection stands.
+    /// The connection was established.
     Up,
-    /// The connection stood and broke: the other process is likely to have ended.
+    /// An established connection broke: the other process has probably exited.
     Down,
-    /// The connection could not be made.
+    /// A connection attempt failed.
     Failed,
 }
 
 /// Called in the connection's own fiber; must not yield.
 pub type Listener = Rc<dyn Fn(&str, LinkEvent)>;
 
-/// What all peers of a pool have in common.
+/// The state shared by all peers of a pool.
 pub(super) struct Shared {
     pub user: String,
     pub password: String,
@@ -36,7 +36,7 @@ impl Shared {
     pub fn tell(&self, address: &str, event: LinkEvent) {
         let listeners = self.listeners.borrow().clone();
         for listener in listeners {
-            // A listener's panic is logged by the hook and concerns no connection.
+            // The hook logs a listener's panic, which must not affect the connection.
             let _ = guard::contain(|| {
                 listener(address, event);
                 Ok(())
@@ -57,7 +57,7 @@ impl Pool {
         Self::with_verifier(user, password, None)
     }
 
-    /// The same; a connection is used only after `verifier` has accepted it.
+    /// Like `new`, but a connection is used only after `verifier` has accepted it.
     pub fn with_verifier(user: &str, password: &str, verifier: Option<Box<dyn Verifier>>) -> Result<Rc<Pool>> {
         let shared = Shared {
             user: user.to_owned(),
@@ -79,7 +79,7 @@ impl Pool {
         Ok(peer)
     }
 
-    /// Tells `listener` of every connection that comes or goes from now on.
+    /// Calls `listener` for every later connection event.
     pub fn subscribe(&self, listener: impl Fn(&str, LinkEvent) + 'static) {
         self.shared.listeners.borrow_mut().push(Rc::new(listener));
     }

@@ -1,4 +1,4 @@
-//! TCP without blocking: every wait parks the running fiber, so the event loop goes on. Works before `box.cfg`.
+//! Non-blocking TCP: every wait parks only the running fiber, so the event loop keeps running. Works before `box.cfg`.
 
 use crate::host::clock::Deadline;
 use crate::host::fiber::is_cancelled;
@@ -11,15 +11,15 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use tarantool::ffi::tarantool::{CoIOFlags, coio_getaddrinfo, coio_wait};
 
-/// The kernel gives a connection up when sent bytes stay unacknowledged this long: the other machine is gone.
+/// The kernel drops a connection whose sent bytes stay unacknowledged for this long: the other machine is down.
 const UNACKNOWLEDGED_MS: c_int = 5_000;
-/// Waits are cut into pieces of this length, after which closing and cancelling are looked at again.
+/// The longest single wait, after which closing and cancellation are checked again.
 const WAIT_S: f64 = 60.0;
 
 /// How a wait for the socket ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// Ready, or woken for another reason: try.
+    /// The socket is ready, or the wake-up was spurious: try the operation.
     Maybe,
     Late,
 }
@@ -31,7 +31,7 @@ pub struct Socket {
 }
 
 fn unreachable(address: &str, cause: impl std::fmt::Display) -> Error {
-    Error::new(Code::Unreachable, format!("{address} can not be reached: {cause}"))
+    Error::new(Code::Unreachable, format!("{address} cannot be reached: {cause}"))
 }
 
 impl Socket {
@@ -39,7 +39,7 @@ impl Socket {
     ///
     /// Errors: `Unreachable`.
     pub fn connect(address: &str, deadline: Deadline) -> Result<Socket> {
-        let mut cause = unreachable(address, "its name has no address");
+        let mut cause = unreachable(address, "the host name does not resolve");
         for candidate in resolve(address, deadline)? {
             match connect_one(candidate, deadline) {
                 Ok(socket) => return Ok(socket),
@@ -49,7 +49,7 @@ impl Socket {
         Err(cause)
     }
 
-    /// Whether a machine answers that no process listens at the address: the process that did is gone. Yields.
+    /// Whether connections to the address are refused, which means that no process listens there. Yields.
     pub fn is_refused(address: &str, deadline: Deadline) -> bool {
         let refused = |candidate| {
             connect_one(candidate, deadline).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
@@ -65,12 +65,12 @@ impl Socket {
         Ok(Socket { stream, is_shut: Cell::new(false) })
     }
 
-    /// Reads what is there; None when nothing is, 0 at the end of the stream.
-    pub fn read(&self, room: &mut [u8]) -> std::io::Result<Option<usize>> {
-        none_if_would_block((&self.stream).read(room))
+    /// Reads the available bytes; None when there are none, 0 at the end of the stream.
+    pub fn read(&self, buffer: &mut [u8]) -> std::io::Result<Option<usize>> {
+        none_if_would_block((&self.stream).read(buffer))
     }
 
-    /// Writes what the kernel takes; None when it takes nothing now.
+    /// Writes as much as the kernel accepts; None when it would block.
     pub fn write(&self, slices: &[IoSlice<'_>]) -> std::io::Result<Option<usize>> {
         none_if_would_block((&self.stream).write_vectored(slices))
     }
@@ -91,7 +91,7 @@ impl Socket {
         }
     }
 
-    /// Reads until `done` finds what it wants in the buffer. For handshakes and the small server.
+    /// Reads until `done` returns a value. For handshakes and the discovery server.
     pub fn read_until<T>(
         &self,
         inbound: &mut wire::inbound::Inbound,
@@ -109,7 +109,7 @@ impl Socket {
                 Ok(Some(count)) => inbound.filled(count),
                 Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
                 Ok(None) if self.wait_readable(deadline) == Readiness::Late => {
-                    return Err(Error::new(Code::Timeout, "the other side does not answer in time"));
+                    return Err(Error::new(Code::Timeout, "timed out waiting for a response"));
                 }
                 Ok(None) => {}
                 Err(error) => return Err(broken(&error)),
@@ -117,14 +117,14 @@ impl Socket {
         }
     }
 
-    /// Writes all of `bytes`. For handshakes and the small server.
+    /// Writes all of `bytes`. For handshakes and the discovery server.
     pub fn write_all(&self, mut bytes: &[u8], deadline: Deadline) -> Result<()> {
         while !bytes.is_empty() {
             match self.write(&[IoSlice::new(bytes)]) {
                 Ok(Some(count)) => bytes = &bytes[count..],
                 Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
                 Ok(None) if self.wait_writable(deadline) == Readiness::Late => {
-                    return Err(Error::new(Code::Timeout, "the other side does not read in time"));
+                    return Err(Error::new(Code::Timeout, "timed out waiting for the other side to read"));
                 }
                 Ok(None) => {}
                 Err(error) => return Err(Error::new(Code::Unreachable, format!("the connection broke: {error}"))),
@@ -142,13 +142,13 @@ pub struct Listener {
 impl Listener {
     /// Binds `host:port` so that the same address can be bound again at once after closing.
     ///
-    /// Errors: `Config` when the address can not be bound.
+    /// Errors: `Config` when the address cannot be bound.
     pub fn bind(address: &str, deadline: Deadline) -> Result<Listener> {
         const NOT_OURS: &str =
-            "listen takes an address of this machine; one by which others reach it goes into advertise";
-        const IN_USE: &str = "stop what listens there, or give this instance another listen";
+            "listen takes an address of this machine; put the address that other instances use in advertise";
+        const IN_USE: &str = "stop the process that listens there, or set listen to another address";
         let refused =
-            |cause: &dyn std::fmt::Display| Error::new(Code::Config, format!("can not listen on {address}: {cause}"));
+            |cause: &dyn std::fmt::Display| Error::new(Code::Config, format!("cannot listen on {address}: {cause}"));
         let candidates = resolve(address, deadline).map_err(|error| refused(&error.message).with_hint(NOT_OURS))?;
         // The standard library binds with SO_REUSEADDR; the addresses are resolved, so it does not block.
         let listener = TcpListener::bind(&candidates[..]).and_then(|listener| {
@@ -202,7 +202,7 @@ fn set_option(fd: RawFd, level: c_int, option: c_int, value: c_int) -> std::io::
     }
 }
 
-/// The addresses of `host:port`: at once when it is numeric, else by Tarantool's resolver threads.
+/// Resolves `host:port`: at once if it is numeric, otherwise on Tarantool's resolver threads.
 fn resolve(address: &str, deadline: Deadline) -> Result<Vec<SocketAddr>> {
     if let Ok(numeric) = address.parse::<SocketAddr>() {
         return Ok(vec![numeric]);
@@ -264,7 +264,7 @@ fn connect_one(address: SocketAddr, deadline: Deadline) -> std::io::Result<Socke
     let socket = Socket::new(stream)?;
     loop {
         if socket.wait_writable(deadline) == Readiness::Late {
-            return Err(std::io::Error::new(ErrorKind::TimedOut, "no answer in time"));
+            return Err(std::io::Error::new(ErrorKind::TimedOut, "connection timed out"));
         }
         if let Some(error) = socket.stream.take_error()? {
             return Err(error);

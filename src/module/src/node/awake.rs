@@ -1,11 +1,10 @@
-//! `picodata.peer.awake(address, is_passed_on[, raft_id])`: the instance at an address has just started. Members that
-//! could not reach it try again at once, where they would have waited up to a second; the leader's messages are what
-//! the start waits for.
+//! `picodata.peer.awake(address, is_forwarded[, raft_id])` announces that the instance at an address has just started.
+//! Members that could not reach it reconnect at once instead of waiting up to a second, which matters because startup
+//! waits for the leader's messages.
 //!
-//! With its Raft number, which earlier builds do not send and do not read, members answer it at that address: after a
-//! move of the whole cluster the addresses in the catalog lead nowhere. Then those in `peers` are the only ones that
-//! lead somewhere, and when all start at once they may not listen yet: they are told again until this instance hears of
-//! a leader.
+//! If the Raft id is included (older builds neither send nor read it), members reply to that address. That is needed
+//! after the whole cluster has moved, when the addresses in the catalog are stale and only those in `peers` work.
+//! Instances that start together may not be listening yet, so the announcement is repeated until a leader is known.
 
 use crate::host::{Call, Deadline, Parked, failpoint, fiber};
 use crate::net::CallError;
@@ -18,15 +17,15 @@ use std::time::Duration;
 
 pub const AWAKE_DOOR: &str = "picodata.peer.awake";
 
-/// How many members are told; each passes it to the leader.
+/// The most members to notify; each forwards the announcement to the leader.
 const TOLD_MAX: usize = 8;
 const TIMEOUT_MS: u64 = 2_000;
-/// The pause before a member that was not reached is told again, and how long that goes on.
+/// The pause before an unreachable member is tried again, and how long to keep trying.
 const AGAIN_MS: u64 = 200;
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
-/// Tells others that this instance is there, first those of its configuration. Does not wait: without it they find out
-/// by themselves.
+/// Announces this instance's start to other members, the configured peers first. Does not wait: they would eventually
+/// reconnect anyway.
 pub fn tell(node: &'static Node, members: &BTreeSet<Address>) {
     let me = &node.config.advertise;
     let peers: BTreeSet<Address> = node.config.peers.iter().cloned().collect();
@@ -34,7 +33,7 @@ pub fn tell(node: &'static Node, members: &BTreeSet<Address>) {
     for member in me.others(&peers).chain(rest).take(TOLD_MAX) {
         let member = member.clone();
         if let Err(error) = fiber::spawn("pico_awake", move || tell_one(node, &member)) {
-            log::warn!("no fiber to tell others of this start: {error}");
+            log::warn!("cannot start a fiber to announce this instance: {error}");
         }
     }
 }
@@ -45,7 +44,7 @@ fn tell_one(node: &Node, member: &Address) {
     while let Err(error) = node.call_any(member, AWAKE_DOOR, &args, Deadline::after_ms(TIMEOUT_MS)) {
         let error = CallError::for_read(error);
         if node.raft.leader().is_some() || give_up.has_passed() {
-            log::debug!("{member} was not told of this start: {error}");
+            log::debug!("could not announce this instance to {member}: {error}");
             return;
         }
         if node.raft.changed.wait(Deadline::after_ms(AGAIN_MS)) == Parked::Cancelled {
@@ -58,13 +57,13 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
-    let (address, is_passed_on) = (reader.str()?.to_owned(), reader.bool()?);
+    let (address, is_forwarded) = (reader.str()?.to_owned(), reader.bool()?);
     let raft_id = if count > 2 { Some(reader.uint()?) } else { None };
     failpoint::reach("start.heard");
     if let Some(raft_id) = raft_id.filter(|raft_id| !node.is_expelled(*raft_id)) {
         node.heard_from(raft_id, &address)?;
     }
-    if is_passed_on {
+    if is_forwarded {
         connect(node, &address)?;
     } else {
         announce(node, &address, raft_id)?;
@@ -74,11 +73,11 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-/// The instance at an address is there: connects to it, as does the leader. The number is given where it was told.
+/// Reconnects to the instance at `address` and forwards the announcement to the leader, with the Raft id if known.
 pub fn announce(node: &Node, address: &str, raft_id: Option<RaftId>) -> Result<()> {
     connect(node, address)?;
     if let Some(leader) = node.raft.leader().filter(|leader| *leader != node.me.raft_id) {
-        // One that knows of no leader, or of an old one, is not the only one that was told.
+        // Best effort: if this instance knows no leader or an old one, other members were notified too.
         let sent = node.pool.peer(&node.address_of(leader)?.to_string()).map_err(CallError::not_sent);
         let _ = sent.and_then(|leader| leader.send(AWAKE_DOOR, &args(address, true, raft_id)));
     }
@@ -92,11 +91,11 @@ fn connect(node: &Node, address: &str) -> Result<()> {
     Ok(())
 }
 
-fn args(address: &str, is_passed_on: bool, raft_id: Option<RaftId>) -> Vec<u8> {
+fn args(address: &str, is_forwarded: bool, raft_id: Option<RaftId>) -> Vec<u8> {
     let mut args = Vec::new();
     write_array_len(&mut args, 2 + usize::from(raft_id.is_some()));
     write_str(&mut args, address);
-    write_bool(&mut args, is_passed_on);
+    write_bool(&mut args, is_forwarded);
     if let Some(raft_id) = raft_id {
         write_uint(&mut args, raft_id);
     }

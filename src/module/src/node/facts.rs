@@ -1,4 +1,4 @@
-//! What is known of this instance here and nowhere else, until its reports tell the Raft leader.
+//! In-memory status of this instance, which its reports pass on to the Raft leader.
 
 use crate::host::{Deadline, Event};
 use catalog::SchemaId;
@@ -8,43 +8,43 @@ use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-/// What an instance really has of the schema.
+/// The result of comparing an instance's actual schema with the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspection {
     /// The catalog version that last changed a definition, or who can log in.
     pub version: u64,
     pub digest: u64,
-    /// What is not as the catalog says, in words.
+    /// Descriptions of the differences from the catalog.
     pub differs: Vec<String>,
-    /// Tarantool's users that the catalog has no part in.
+    /// Tarantool users that were created manually and are not in the catalog.
     pub users_by_hand: Vec<String>,
 }
 
 pub struct Facts {
-    /// This process's incarnation; 0 before the cluster has counted it.
+    /// This process's incarnation; 0 until the cluster has registered it.
     pub incarnation: Cell<u64>,
-    /// The version of this instance's part that was told to the others.
+    /// The version of the catalog records about this instance that its reports refer to.
     pub seen: Cell<u64>,
-    /// Whether some report of this incarnation said that it is ready.
+    /// Whether this incarnation has ever reported being ready.
     pub was_ready: Cell<bool>,
     pub follows: RefCell<Option<(u64, BTreeSet<String>)>>,
     pub schema: RefCell<Option<(SchemaId, Option<String>)>>,
-    /// The master term in which this instance last made Tarantool's schema what the catalog says, and the last change
-    /// that was over then.
+    /// The master term in which this instance last reconciled Tarantool's schema with the catalog, and the last schema
+    /// change that was finished then.
     pub conformed: Cell<(u64, SchemaId)>,
-    /// What was last found of Tarantool's schema here.
+    /// The result of the last schema inspection.
     pub inspection: RefCell<Option<Inspection>>,
     pub fenced: RefCell<Option<(u64, Kept)>>,
-    /// Until when it counts as a replica that has no memory for its master's rows.
+    /// The time until which it counts as a replica that lacks memory for its master's rows.
     pub lacks_memory_until: Cell<Deadline>,
-    /// How many of the buckets that it owns as a master are not in its data.
+    /// The number of buckets that it owns as a master but does not have in its data.
     pub missing_buckets: Cell<u32>,
     /// Fires when any of these facts changed.
     pub changed: Event,
 }
 
 impl Facts {
-    /// The facts of an instance that follows no other yet.
+    /// The initial status, of an instance that does not follow any other yet.
     pub fn new() -> Result<Self> {
         Ok(Self {
             incarnation: Cell::new(0),

@@ -1,4 +1,4 @@
-//! Both ends of the exchange of identities with which each connection between members begins.
+//! Both sides of the exchange of identities that starts each connection between members.
 //!
 //! The caller introduces itself in `picodata.peer.discover`, which all builds have. The server compares the cluster ids,
 //! checks the caller against its catalog, and answers with its own identity. Until then it serves nothing else on that
@@ -32,7 +32,7 @@ const ADMIN_UID: u32 = 1;
 const LOG_PAUSE_MS: u64 = 60_000;
 
 thread_local! {
-    /// This process, from the moment that it has a place in a cluster.
+    /// This process's identity, once it belongs to a cluster.
     static OWN: RefCell<Option<Member>> = const { RefCell::new(None) };
     /// The sessions of accepted callers by their descriptors. Descriptors are reused and session ids are not, so
     /// entries need no removal.
@@ -59,12 +59,12 @@ impl fmt::Display for Recipient {
     }
 }
 
-/// Sets the identity that this process presents; None while it has no place in a cluster.
+/// Sets the identity that this process presents; None while it does not belong to a cluster.
 pub fn set_own(member: Option<Member>) {
     OWN.set(member);
 }
 
-/// Errors: `NotReady` while this process has no place in a cluster.
+/// Errors: `NotReady` while this process does not belong to a cluster.
 pub fn own() -> Result<Member> {
     OWN.with_borrow(Clone::clone).ok_or_else(|| Error::new(Code::NotReady, "this instance is starting"))
 }
@@ -74,7 +74,7 @@ pub fn is_exchanged() -> bool {
     format::reads() >= FORMAT_7
 }
 
-/// Connections to the members of this instance's cluster, and to no other process.
+/// Creates a pool that connects only to members of this instance's cluster.
 pub fn pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
     let client = Client { cluster: config.cluster.clone(), address: config.advertise.clone(), own };
     let verifier = is_exchanged().then(|| Box::new(client) as Box<dyn Verifier>);
@@ -108,24 +108,24 @@ impl Verifier for Client {
             Ok(Answer::Accepted(server)) => server.check_cluster_id(&self.own.cluster_id).map(|()| server.uuid),
             Ok(Answer::Member { cluster_id, .. }) => self.own.check_cluster_id(&cluster_id).map(|()| greeted_as.into()),
             Err(error) if error.code != Code::NotReady => Err(error),
-            // An older build can not name its cluster before Raft has sent it the catalog, over this connection.
+            // An older build cannot name its cluster before Raft has sent it the catalog, over this connection.
             _ if !names_of(|instance| instance.uuid == greeted_as).is_empty() => Ok(greeted_as.into()),
             Err(error) => Err(error),
             Ok(_) => Err(Error::new(Code::NotReady, "the instance there is starting")),
         };
-        // To requests this is an instance that is down: they wait for its successor.
+        // Requests treat this like an instance that is down, and wait for its successor.
         identified.map_err(|error| Error::new(Code::Unreachable, error.message))
     }
 }
 
-/// The names of some of the instances that belong to the cluster; none before the catalog is read.
+/// Returns the names of the non-expelled instances that match; none before the catalog is loaded.
 fn names_of(is_wanted: impl Fn(&Instance) -> bool) -> BTreeSet<String> {
     let Ok(state) = node::get().map(node::Node::state) else { return BTreeSet::new() };
     let members = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     members.filter(|instance| is_wanted(instance)).map(|instance| instance.name.to_string()).collect()
 }
 
-/// Answers a member that has introduced itself.
+/// Checks a member's introduction and returns this instance's identity.
 ///
 /// Errors: `ForeignCluster`, `NameTaken`; `NotReady`.
 pub fn accept(hello: &Hello, caller: &Member) -> Result<Answer> {
@@ -146,7 +146,7 @@ pub fn accept(hello: &Hello, caller: &Member) -> Result<Answer> {
     Ok(Answer::Accepted(own))
 }
 
-/// Serves all further calls on the connection of the running fiber.
+/// Allows all further RPCs on the running fiber's connection.
 pub fn mark_accepted() {
     ACCEPTED.with_borrow_mut(|accepted| accepted.extend(session::socket().map(|socket| (socket, session::id()))));
 }
@@ -161,6 +161,9 @@ pub fn check_accepted() -> Result<()> {
     if node.state().format < FORMAT_7 {
         return Ok(());
     }
-    let message = format!("instance \"{}\" serves only callers that have shown to be in its cluster", node.me.name);
+    let message = format!(
+        "instance \"{}\" serves only callers that have identified themselves as members of its cluster",
+        node.me.name
+    );
     Err(Error::new(Code::NotReady, message))
 }

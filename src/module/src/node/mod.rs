@@ -1,6 +1,6 @@
-//! This instance as a member of the cluster: what every handler needs, in one place.
+//! This instance as a member of the cluster. `Node` holds the state that all handlers share.
 //!
-//! Made once by `start` and alive as long as the process. Only the tx thread uses it.
+//! It is created once by `start` and lives as long as the process. Only the tx thread uses it.
 
 pub mod awake;
 mod facts;
@@ -29,7 +29,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who this instance is; fixed while the process lives.
+/// This instance's identity; fixed while the process lives.
 #[derive(Clone, Debug)]
 pub struct Me {
     pub name: InstanceName,
@@ -53,22 +53,22 @@ pub struct Node {
     pub pool: Rc<Pool>,
     pub raft: Rc<Runtime>,
     pub catalog: Rc<Published>,
-    /// Where messages of Raft came from lately: known before the catalog is, or knows it anew.
+    /// The addresses that Raft messages recently came from, where the catalog has none or a stale one.
     pub senders: RefCell<HashMap<RaftId, Sender>>,
     pub silence: Silence,
     pub facts: Facts,
-    /// Due when this instance may have another part in its replicaset.
+    /// Signalled when this instance may have become a master or a replica.
     pub mastership: Due,
-    /// Work on Tarantool's schema, one piece at a time.
+    /// Serializes changes to Tarantool's schema.
     pub schema_work: Rc<Exclusive>,
     /// Fires when this instance became writable or read-only, or its spaces changed.
     pub storage_changed: Rc<Event>,
 }
 
-/// Where a message of Raft came from.
+/// The address that a Raft message came from.
 pub struct Sender {
     address: Address,
-    /// What the catalog said then; as soon as it says something else, it knows better.
+    /// The address in the catalog at that time. Once the catalog changes it, the catalog wins.
     recorded: Option<String>,
 }
 
@@ -76,14 +76,14 @@ thread_local! {
     static NODE: OnceCell<&'static Node> = const { OnceCell::new() };
 }
 
-/// Makes the instance known to all handlers. Once.
+/// Makes the node available to all handlers. Call once.
 pub fn set(node: Node) -> Result<&'static Node> {
     let node: &'static Node = Box::leak(Box::new(node));
     NODE.with(|cell| cell.set(node)).map_err(|_| Error::internal("the instance is started twice"))?;
     Ok(node)
 }
 
-/// The running instance. Errors: `NotReady` before `picodata.start` has come so far.
+/// Returns the running instance. Errors: `NotReady` until `picodata.start` has created it.
 pub fn get() -> Result<&'static Node> {
     NODE.with(|cell| cell.get().copied()).ok_or_else(|| {
         Error::new(Code::NotReady, "this instance is not part of a cluster yet")
@@ -91,7 +91,7 @@ pub fn get() -> Result<&'static Node> {
     })
 }
 
-/// How long a request to another instance may take where the caller set no limit.
+/// The timeout of a request to another instance when the caller sets none.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 impl Node {
@@ -99,12 +99,12 @@ impl Node {
         self.catalog.state()
     }
 
-    /// This instance's own record; None before it has applied its own joining.
+    /// This instance's catalog record; None until it has applied the entry by which it joined.
     pub fn record(&self) -> Option<Instance> {
         self.state().topology.instances.get(&self.me.name).cloned()
     }
 
-    /// Whether the cluster counts on this very process.
+    /// Whether the catalog lists this incarnation of the instance as online.
     pub fn is_online(&self, state: &State) -> bool {
         state.topology.is_alive(&self.me.name, self.facts.incarnation.get())
     }
@@ -117,7 +117,7 @@ impl Node {
         (replicaset.master.as_ref() == Some(&self.me.name)).then_some(replicaset.master_term)
     }
 
-    /// The address of a member by its Raft number. Errors: `NoSuchInstance`.
+    /// Returns the address of a member by its Raft id. Errors: `NoSuchInstance`.
     pub fn address_of(&self, raft_id: RaftId) -> Result<Address> {
         let state = self.state();
         let recorded = state.topology.instance_by_raft_id(raft_id).map(|instance| &instance.address);
@@ -132,14 +132,14 @@ impl Node {
         }
     }
 
-    /// Whether the instance with this number was expelled, or given up.
+    /// Whether the instance with this Raft id was expelled, or declared lost.
     pub fn is_expelled(&self, raft_id: RaftId) -> bool {
         let state = self.state();
         state.topology.instance_by_raft_id(raft_id).is_some_and(|instance| instance.state == InstanceState::Expelled)
     }
 
-    /// A message of Raft came from this address. A voter that has moved is answered there: without its vote the others
-    /// may have no leader that it could tell.
+    /// Records the address that a Raft message came from. A voter that has moved gets its replies there: without its
+    /// vote there may be no leader to record the new address.
     pub fn heard_from(&self, raft_id: RaftId, address: &str) -> Result<()> {
         let state = self.state();
         let recorded = state.topology.instance_by_raft_id(raft_id).map(|instance| &instance.address);
@@ -155,13 +155,13 @@ impl Node {
         Ok(())
     }
 
-    /// The catalog changed: what it says of addresses is newer than where messages came from before.
+    /// Drops the recorded sender addresses that a catalog change has superseded.
     pub fn forget_senders(&self, state: &State) {
         let recorded = |raft_id: &RaftId| state.topology.instance_by_raft_id(*raft_id).map(|record| &record.address);
         self.senders.borrow_mut().retain(|raft_id, sender| sender.recorded.as_ref() == recorded(raft_id));
     }
 
-    /// Waits until the catalog satisfies `holds`. Errors: `Timeout` naming `what`.
+    /// Waits until `holds` returns `Some` for the catalog. Errors: `Timeout` naming `what`.
     pub fn wait_for<T>(&self, deadline: Deadline, what: &str, mut holds: impl FnMut(&State) -> Option<T>) -> Result<T> {
         self.catalog.changed.wait_until(deadline, what, || holds(&self.state()))
     }
@@ -173,29 +173,30 @@ impl Node {
         Ok(self.pool.peer(&instance.address)?.expecting(&instance.uuid))
     }
 
-    /// Calls a function of an instance, and of no other that has taken its address.
-    pub fn call(&self, to: &Recipient, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
+    /// Calls an RPC on an instance. Fails if another instance has taken over its address.
+    pub fn call(&self, to: &Recipient, rpc: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
         let peer = self.pool.peer(&to.address).map_err(CallError::not_sent)?;
-        peer.expecting(&to.uuid).call(door, args, Priority::Normal, deadline)
+        peer.expecting(&to.uuid).call(rpc, args, Priority::Normal, deadline)
     }
 
-    /// Calls a function of whichever member runs at an address: the catalog here may be too old to know it.
+    /// Calls an RPC on whichever member runs at an address, for when the local catalog may be too old to know it.
     pub fn call_any(
         &self,
         address: &Address,
-        door: &str,
+        rpc: &str,
         args: &[u8],
         deadline: Deadline,
     ) -> Result<Vec<u8>, CallError> {
-        call(&self.pool, address, door, args, deadline)
+        call(&self.pool, address, rpc, args, deadline)
     }
 
-    /// Calls an RPC of an instance, which may be this one. Errors: `NoSuchInstance`, and its own.
-    pub fn ask(&self, name: &InstanceName, door: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
-        self.request(name, door, args, deadline).map(drop)
+    /// Calls an RPC on an instance, which may be this one, and discards the result. Errors: `NoSuchInstance`, and the
+    /// RPC's.
+    pub fn ask(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
+        self.request(name, rpc, args, deadline).map(drop)
     }
 
-    /// The same, with its answer.
+    /// Like `invoke`, but returns the result.
     pub fn request(&self, name: &InstanceName, door: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
             let door = door::find(door).ok_or_else(|| door::not_open(door))?;
@@ -206,15 +207,15 @@ impl Node {
 
     /// Waits until this instance has applied everything that was committed before the call.
     ///
-    /// Errors: `NoLeader` when there is none in the time of an election; `Storage`.
+    /// Errors: `NoLeader` when none appears within the time that an election may take; `Storage`.
     pub fn catch_up(&self, deadline: Deadline) -> Result<()> {
         self.raft.catch_up(deadline.min(self.raft.leader_by()))
     }
 
-    /// Proposes a change, through the leader wherever it is, and waits until it is applied here. It waits for a leader
-    /// in the time of an election.
+    /// Proposes a change through the current leader and waits until it is applied here. Waits for a leader only as long
+    /// as an election may take.
     ///
-    /// Errors: what the catalog refuses; `NoLeader` when nothing happened; `Unknown` when that is not known.
+    /// Errors: the catalog's rejections; `NoLeader` when nothing happened; `Unknown` when the outcome is not known.
     pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::Answer> {
         crate::node::propose::propose(
             self,
@@ -225,8 +226,8 @@ impl Node {
     }
 }
 
-/// Calls a function over a pool's connection.
-pub fn call(pool: &Pool, address: &Address, door: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
+/// Calls an RPC over a pool's connection.
+pub fn call(pool: &Pool, address: &Address, rpc: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
     let peer = pool.peer(&address.to_string()).map_err(CallError::not_sent)?;
-    peer.call(door, args, Priority::Normal, deadline)
+    peer.call(rpc, args, Priority::Normal, deadline)
 }

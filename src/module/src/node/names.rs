@@ -1,8 +1,8 @@
 //! Refuses names that Tarantool would refuse, before they reach the catalog.
 //!
 //! Tables, columns, indexes and users have the same names in Tarantool's own schema. A rename takes effect in the
-//! catalog at once, and each master follows later, when nobody can be told of a refusal any more. These are not rules of
-//! the catalog itself, which has to apply the logs of older versions as they did.
+//! catalog at once and on each master later, when an error could no longer be reported. These checks are not in the
+//! catalog itself, because it must apply the logs of older versions with the same results.
 
 use crate::host::Space;
 use catalog::State;
@@ -24,7 +24,7 @@ static UNPRINTABLE: LazyLock<Option<Regex>> =
 
 /// Checks the names that one part of a schema change introduces.
 ///
-/// Errors: `InvalidStatement`; `AlreadyExists` for the name of a space that is no table.
+/// Errors: `InvalidStatement`; `AlreadyExists` for the name of a space that is not a table.
 pub fn check_schema_change(change: &SchemaChange, state: &State) -> Result<()> {
     match change {
         SchemaChange::CreateTable { table } => check_new_table(table, state),
@@ -79,7 +79,7 @@ fn check_column(name: &str) -> Result<()> {
 
 fn check_index(name: &str) -> Result<()> {
     if name == PRIMARY_INDEX_NAME {
-        let message = format!("the index of the primary key is named \"{name}\" already");
+        let message = format!("the index of the primary key is already named \"{name}\"");
         return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
     }
     check_printable("an index", name)
@@ -91,10 +91,10 @@ fn check_printable(kind: &str, name: &str) -> Result<()> {
     }
     let pattern = UNPRINTABLE.as_ref().ok_or_else(|| Error::internal("the pattern for names does not compile"))?;
     let Some(found) = pattern.find(name).and_then(|found| found.as_str().chars().next()) else { return Ok(()) };
-    let message = format!("the name of {kind} can not contain the character U+{:04X}", u32::from(found));
+    let message = format!("the name of {kind} cannot contain the character U+{:04X}", u32::from(found));
     let hint = match found {
         char::REPLACEMENT_CHARACTER => "it stands for bytes that were not UTF-8: check the encoding of the statement",
-        _ => "names have no control characters, line separators or unassigned code points",
+        _ => "names cannot contain control characters, line separators or unassigned code points",
     };
     Err(Error::new(Code::InvalidStatement, message).with_hint(hint))
 }

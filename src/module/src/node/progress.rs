@@ -1,8 +1,7 @@
-//! How the instances follow the cluster's log, for `picodata.status()`.
+//! Tracks how far each instance lags behind the Raft log, for `picodata.status()`.
 //!
-//! Each tells the leader with its reports which entry it stands at and what keeps it; the leader compares that with its
-//! own log and tells all instances, with its next question, which of them are behind. So any instance can answer for
-//! all.
+//! Each instance reports its applied index and any blocking error to the leader. The leader compares that with its own
+//! log and sends the list of lagging instances with its next report request. So any instance can show the lag of all.
 
 use crate::host::clock;
 use crate::local::{format, full, memory};
@@ -13,22 +12,22 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use wire::message::encode;
 
-/// No entry takes as long while all is well.
+/// No entry takes this long to apply on a healthy instance.
 const SLOW_S: f64 = 3.0;
-/// What the leader told is of no use after this time.
+/// The leader's list expires after this time.
 const TOLD_S_MAX: f64 = 2.0;
 
-/// What an instance says of itself.
+/// An instance's report of its own progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The last entry whose effects are there.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// The error that keeps it from going on.
+    /// The error that blocks it.
     pub error: Option<String>,
-    /// Whether its disk takes no writes at all.
+    /// Whether its disk is full.
     #[serde(default)]
     pub full: bool,
-    /// None of builds that do not say it.
+    /// None from builds that do not report it.
     #[serde(default)]
     pub build: Option<Build>,
     #[serde(default)]
@@ -39,12 +38,12 @@ pub struct Progress {
     /// Whether it has no memory for writes as a master, or for its master's rows.
     #[serde(default)]
     pub lacks_memory: bool,
-    /// How many of the buckets that it owns as a master are not in its data.
+    /// The number of buckets that it owns as a master but does not have in its data.
     #[serde(default)]
     pub missing_buckets: u32,
 }
 
-/// What runs on an instance.
+/// The picodata build that an instance runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Build {
     pub version: String,
@@ -58,13 +57,13 @@ impl Build {
     }
 }
 
-/// What the leader says of an instance.
+/// The leader's view of an instance's lag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lag {
-    /// The entries that it lacks; None while that is not known.
+    /// The number of entries that it has not applied; None if unknown.
     pub entries: Option<u64>,
     pub error: Option<String>,
-    /// What runs there; None where that is not known, and where all instances run the same.
+    /// Its build; None if unknown, or if all instances run the same build.
     #[serde(default)]
     pub build: Option<Build>,
     #[serde(default)]
@@ -83,44 +82,44 @@ impl Lag {
     }
 }
 
-/// The instances that are not known to have everything, and what holds of all others under the name `OTHERS`.
+/// The instances that may be lagging. The entry `OTHERS` applies to all instances that are not listed.
 pub type Lags = BTreeMap<InstanceName, Lag>;
 /// No instance has this name.
 pub const OTHERS: &str = "";
 
 thread_local! {
-    /// What the leader said last, and when.
+    /// The last list from the leader, and the time when it arrived.
     static TOLD: RefCell<(Lags, f64)> = const { RefCell::new((Lags::new(), f64::NEG_INFINITY)) };
 }
 
-/// Notes which instances are behind, as the leader says.
+/// Stores the leader's list of lagging instances.
 pub fn told(lags: Lags) {
     TOLD.set((lags, clock::now_s()));
 }
 
-/// What this leader says, as it travels.
+/// Encodes the stored list, for the leader to send.
 pub fn tell() -> Result<Vec<u8>> {
     TOLD.with_borrow(|(lags, _)| encode(lags))
 }
 
-/// How an instance stands, as far as it is known here.
+/// Returns an instance's lag, as far as it is known here.
 pub fn lag(node: &Node, name: &InstanceName) -> Lag {
-    let told = TOLD.with_borrow(|(lags, at_s)| {
+    let reported = TOLD.with_borrow(|(lags, at_s)| {
         let is_new = clock::now_s() - at_s < TOLD_S_MAX;
         is_new.then(|| lags.get(name).or(lags.get(&OTHERS.into())).cloned().unwrap_or(Lag::none(None)))
     });
     if *name != node.me.name {
-        let told = told.unwrap_or_default();
-        let build = told.build.clone().or_else(|| told.entries.map(|_| Build::own()));
-        return Lag { build, ..told };
+        let reported = reported.unwrap_or_default();
+        let build = reported.build.clone().or_else(|| reported.entries.map(|_| Build::own()));
+        return Lag { build, ..reported };
     }
     let Progress { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
     let known = || node.raft.status().commit.saturating_sub(applied);
-    let entries = told.map_or_else(|| Some(known()), |told| told.entries);
+    let entries = reported.map_or_else(|| Some(known()), |reported| reported.entries);
     Lag { entries, error, build, schema, lacks_memory, missing_buckets }
 }
 
-/// How this instance stands.
+/// Returns this instance's own progress.
 pub fn progress(node: &Node) -> Progress {
     Progress {
         applied: node.raft.applied(),
@@ -139,11 +138,11 @@ fn error(node: &Node) -> Option<String> {
         return Some(error.to_string());
     }
     if !node.facts.lacks_memory_until.get().has_passed() {
-        return Some("its memtx_memory has no room for its master's rows; delete rows, or give it more".into());
+        return Some("its memtx_memory is too small for its master's rows; delete rows, or increase it".into());
     }
     let still_s = node.raft.stands_still_s();
     if still_s >= SLOW_S {
-        return Some(format!("it has been at the entry after {} for {still_s:.0} s", node.raft.applied()));
+        return Some(format!("it has been stuck at the entry after {} for {still_s:.0} s", node.raft.applied()));
     }
     let (table, waited_s) = node.raft.oldest_held().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
     let state = node.state();
@@ -152,35 +151,35 @@ fn error(node: &Node) -> Option<String> {
     Some(format!("the rows of the global table {name} have waited for {waited_s:.0} s {cause}"))
 }
 
-/// What the leader has heard of one instance.
+/// The leader's record of an instance's last progress report.
 #[derive(Debug, Default)]
 pub struct Heard {
     progress: Progress,
-    /// The entries that it lacked then.
+    /// The number of entries that it was behind then.
     entries: u64,
-    /// Since when it has got none of them.
+    /// The time since which it has made no progress.
     since_s: f64,
 }
 
 impl Heard {
-    /// Notes how an instance stands, while the log had `commit` entries.
+    /// Records a new report; `commit` is the leader's commit index.
     pub fn next(before: Option<&Heard>, progress: Progress, commit: u64, now_s: f64) -> Heard {
         let entries = commit.saturating_sub(progress.applied);
-        let stands = |before: &&Heard| entries > 0 && before.entries > 0 && before.progress.applied == progress.applied;
-        let since_s = before.filter(stands).map_or(now_s, |before| before.since_s);
+        let is_stuck =
+            |before: &&Heard| entries > 0 && before.entries > 0 && before.progress.applied == progress.applied;
+        let since_s = before.filter(is_stuck).map_or(now_s, |before| before.since_s);
         Heard { progress, entries, since_s }
     }
 
-    /// `is_silent`: it has not answered since; others have written.
+    /// Computes the lag. `is_silent` means that the instance has not responded since its last report.
     pub fn lag(&self, commit: u64, now_s: f64, is_silent: bool) -> Lag {
         if is_silent {
             return Lag { entries: Some(commit.saturating_sub(self.progress.applied)), ..Lag::default() };
         }
         let still_s = now_s - self.since_s;
-        let stands_still =
-            || format!("it has got none of the entries after {} for {still_s:.0} s", self.progress.applied);
+        let stuck_message = || format!("it has applied no entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
-        let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stands_still));
+        let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stuck_message));
         let Progress { schema, lacks_memory, missing_buckets, .. } = self.progress.clone();
         Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets }
     }

@@ -1,6 +1,6 @@
-//! Changes of the catalog, from any instance: `picodata.peer.propose` on the Raft leader.
+//! Proposes catalog changes from any instance, by calling `picodata.peer.propose` on the Raft leader.
 //!
-//! A proposal is sent again only when it is certain that nothing happened, unless it may as well happen twice.
+//! A proposal is retried only when it certainly had no effect, or when it is idempotent.
 
 use crate::host::{Call, Deadline, Parked, audit, fiber, guard::contain};
 use crate::net::Fate;
@@ -18,29 +18,29 @@ use wire::message::{decode, encode};
 
 pub const DOOR: &str = "picodata.peer.propose";
 
-/// When a leader is asked for again that this instance has heard nothing new of.
+/// The retry interval while there is no news of a leader.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// How long an instance is asked that may not lead.
+/// The timeout of a proposal sent to an instance that may not be the leader.
 const ASK_ANY: Duration = Duration::from_secs(2);
 
-/// How soon the last instance that was upgraded is expected to be known as such.
+/// How long to wait for the cluster's format to be raised after the last instance was upgraded.
 const FORMAT_WAIT: Duration = Duration::from_secs(3);
 
-/// A change that was applied.
+/// The result of an applied proposal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Answer {
     /// Its index in the log.
     pub index: u64,
     /// The catalog version after it.
     pub version: u64,
-    /// What a write to a global table returned.
+    /// The result of a write to a global table.
     #[serde(with = "serde_bytes_option")]
     pub rows: Option<Vec<u8>>,
 }
 
 thread_local! {
-    /// By the fibers that run under them.
+    /// The guard of each fiber's proposals, by fiber id.
     static GUARDS: RefCell<BTreeMap<usize, Guard>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -56,7 +56,7 @@ pub(super) fn guard() -> Guard {
     GUARDS.with_borrow(|guards| guards.get(&fiber::id()).cloned().unwrap_or_default())
 }
 
-/// Proposes an entry and waits until it is applied on this instance; for a leader no longer than until `leader_by`.
+/// Proposes an entry and waits until it is applied on this instance. Waits for a leader only until `leader_by`.
 pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadline) -> Result<Answer> {
     let (bytes, needed) = (entry.to_bytes()?, entry.op.format());
     if needed > node.state().format && !matches!(entry.op, Op::RaiseFormat { .. }) {
@@ -85,9 +85,9 @@ pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadli
     }
 }
 
-/// Members of an older build could not read an entry of a format that the cluster has not reached, and would stop.
+/// Waits until the cluster has reached a format. Older builds could not read such an entry, and would stop.
 ///
-/// Errors: `NotReady` with the names of those to upgrade.
+/// Errors: `NotReady` with the names of the instances to upgrade.
 pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<()> {
     let until = deadline.min(Deadline::after(FORMAT_WAIT));
     if node.wait_for(until, "the format", |state| (state.format >= needed).then_some(())).is_ok() {
@@ -97,24 +97,24 @@ pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<(
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let lacks = |name| progress::lag(node, name).build.is_none_or(|build| build.reads < needed);
     let names: Vec<&str> = instances.filter(|one| lacks(&one.name)).map(|one| one.name.as_str()).collect();
-    let message = format!("this comes when all instances are upgraded; not yet: {}", names.join(", "));
-    Err(Error::new(Code::NotReady, message).with_hint("picodata.status() shows what runs on each instance"))
+    let message = format!("this feature needs all instances upgraded; not upgraded yet: {}", names.join(", "));
+    Err(Error::new(Code::NotReady, message).with_hint("picodata.status() shows the version of each instance"))
 }
 
-/// Proposes an entry that does no harm when it is applied twice, until its outcome is known.
+/// Proposes an idempotent entry, retrying until its outcome is known.
 pub fn propose_until_known(node: &Node, entry: &Entry, deadline: Deadline) -> Result<Answer> {
     loop {
         match propose(node, entry, deadline, deadline) {
             Err(error) if error.code == Code::Unknown && !deadline.has_passed() => {
-                log::warn!("a proposal is made again: {error}");
+                log::warn!("retrying a proposal: {error}");
             }
             outcome => return outcome,
         }
     }
 }
 
-/// The same for an instance that the others know at another address: the leader does not reach it, so it may not learn
-/// who leads before its change is made. Asks all others for that.
+/// Like `propose_until_known`, for an instance whose address has changed. The leader cannot reach it, so it may not
+/// learn who leads until its change is applied; it tries every other instance instead.
 pub fn propose_through_any(node: &Node, entry: &Entry, deadline: Deadline) -> Result<()> {
     let bytes = entry.to_bytes()?;
     loop {
@@ -140,11 +140,11 @@ pub fn propose_through_any(node: &Node, entry: &Entry, deadline: Deadline) -> Re
 }
 
 fn not_learned() -> Error {
-    Error::new(Code::Unknown, "the change was made, but this instance did not learn of it in time")
+    Error::new(Code::Unknown, "the change is committed, but this instance did not apply it in time")
 }
 
 fn no_leader() -> Error {
-    Error::new(Code::NoLeader, "the cluster has no Raft leader just now")
+    Error::new(Code::NoLeader, "the cluster has no Raft leader at the moment")
         .with_hint("check that most voters run and reach one another: picodata.status()")
 }
 
@@ -162,7 +162,7 @@ fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<Answer> {
     ask(node, &node.address_of(leader)?, entry, deadline)
 }
 
-/// Has the instance at an address propose.
+/// Forwards a proposal to the instance at an address.
 fn ask(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> Result<Answer> {
     let mut args = Vec::with_capacity(entry.len() + 16);
     write_array_len(&mut args, 2);
@@ -175,14 +175,14 @@ fn ask(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> Resu
     }
 }
 
-/// Has this instance propose as the leader, once. Errors: `NoLeader` when it is not, or has no majority behind it.
+/// Proposes once, as the leader. Errors: `NoLeader` when this instance is not the leader or has lost its majority.
 pub fn propose_here(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<Answer> {
     let committed = node.raft.propose(entry, deadline)?;
     let version = committed.outcome.into_result()?;
     Ok(Answer { index: committed.index, version, rows: committed.rows.transpose()? })
 }
 
-/// The handler on the leader: takes `[entry, seconds]`, returns an `Answer`.
+/// The handler on the leader: takes `[entry, seconds]`, returns a `ProposalResult`.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 2 {
@@ -191,7 +191,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let entry = reader.bin()?.to_vec();
     let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 3600.0)));
     let node = node::get()?;
-    // Another leader will be elected, which the asking instance waits for.
+    // Another leader will be elected, and the caller waits for it.
     node.raft.check_running().map_err(|error| Error { code: Code::NoLeader, ..error })?;
     let answer = propose_here(node, entry, deadline)?;
     let mut reply = Vec::new();

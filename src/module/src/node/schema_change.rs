@@ -1,5 +1,5 @@
-//! A schema change from the asking to the answer: proposed, carried out by the governor, and known to every instance
-//! that is online before the answer is given.
+//! Runs a schema change for its caller: proposes it, waits for the governor to carry it out, and returns once every
+//! online instance has applied it.
 
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
@@ -13,21 +13,21 @@ use std::time::Duration;
 pub const CATCH_UP_DOOR: &str = "picodata.peer.catch_up";
 pub const APPLIED_DOOR: &str = "picodata.peer.schema_applied";
 
-/// How long an instance that is online may take to apply the change before it is asked whether it still is.
+/// How long to wait for an instance to apply the change before rechecking that it is still online.
 const ROUND_MS: u64 = 1_000;
-/// How much of the time for a call the other instance may wait, so that its reason for being late arrives too.
+/// The share of a call's timeout that the other instance may spend waiting, so that its error still arrives in time.
 const WAITED_SHARE: f64 = 0.9;
 /// How often the log names the instances that a change is waiting for.
 const QUIET_MS: u64 = 5_000;
-/// The pause before those that could not be reached are asked again.
+/// The pause before unreachable instances are tried again.
 const PAUSE_MS: u64 = 20;
-/// Instances that are asked at the same time.
+/// The most instances that are queried concurrently.
 const FIBERS_MAX: usize = 32;
 
-/// Carries out a change that a role asks for. Returns when every online instance has it, or has undone it.
+/// Runs a change on behalf of the role `by`. Returns when every online instance has applied it, or rolled it back.
 ///
-/// Errors: what the catalog refuses; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
-/// when it was, and the deadline passed first.
+/// Errors: the catalog's rejections; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
+/// when the deadline passed after that.
 pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
     for part in change.parts() {
         check_engine(part)?;
@@ -37,7 +37,7 @@ pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()
     carry_out(change, by, deadline)
 }
 
-/// The same for a table of picodata's own.
+/// Like `change`, but creates one of picodata's system tables.
 pub fn create_own(table: Table, deadline: Deadline) -> Result<()> {
     carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline)
 }
@@ -51,8 +51,8 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
         state.schema.finished.get(&id).cloned().map(|reason| (reason, state.index))
     });
     let Ok((reason, finished_at)) = over else {
-        return Err(Error::new(Code::Unknown, "the schema change goes on, but was not finished in time")
-            .with_hint("it will be finished or undone everywhere; look at the table in a moment"));
+        return Err(Error::new(Code::Unknown, "the schema change did not finish in time and is still running")
+            .with_hint("it will be finished or undone everywhere; check the table again shortly"));
     };
     failpoint::reach("schema.finished");
     let everywhere = Everywhere {
@@ -63,25 +63,25 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
     };
     let everywhere = wait_everywhere(node, &everywhere, finished_at.max(index), deadline);
     match reason {
-        // An instance that has not heard of it yet refuses what the change would have refused.
+        // Wait in this case too: an instance that has not seen the rollback still enforces the change's constraints.
         Some(reason) => Err(Error::new(Code::SchemaAborted, format!("the schema change was undone: {reason}"))),
         None => everywhere,
     }
 }
 
-/// Rows of global tables are written together with the cluster's log, and no transaction of Tarantool spans two
-/// engines. Not a rule of the catalog, which has to read the logs of older versions as they did.
+/// Rejects global tables on vinyl: their rows are written in one transaction with the Raft log, and a Tarantool
+/// transaction cannot span two engines. The check is not in the catalog, which must apply older logs unchanged.
 fn check_engine(change: &SchemaChange) -> Result<()> {
     match change {
         SchemaChange::CreateTable { table, .. } if table.is_global() && table.engine == Engine::Vinyl => Err(
-            Error::new(Code::InvalidStatement, "a global table can not be on vinyl: all instances have it in memory")
+            Error::new(Code::InvalidStatement, "a global table cannot be on vinyl: all instances have it in memory")
                 .with_hint("leave USING vinyl out, or make the table sharded"),
         ),
         _ => Ok(()),
     }
 }
 
-/// Proposes until it is this change's turn. Returns its index in the log and its number.
+/// Proposes the change, waiting for any other to finish first. Returns its log index and its id.
 fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaId)> {
     loop {
         let op = Op::SchemaPrepare { change: change.clone(), timeout_ms: timeout_ms(node, deadline), by };
@@ -89,9 +89,11 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
             Ok(answer) => {
                 // The entry is applied here; the change is pending or, with luck, over.
                 let id = node.state().schema.prepared.get(&answer.index).copied();
-                return id.map(|id| (answer.index, id)).ok_or_else(|| Error::internal("a schema change left no trace"));
+                return id
+                    .map(|id| (answer.index, id))
+                    .ok_or_else(|| Error::internal("the prepared schema change is not in the catalog"));
             }
-            // Another one is under way: it ends within its own time.
+            // Another change is in progress; its own timeout limits the wait.
             Err(error) if error.code == Code::Conflict => {
                 node.wait_for(deadline, "another schema change to end", |state| {
                     state.schema.pending.is_none().then_some(())
@@ -102,24 +104,25 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
     }
 }
 
-/// How long the change may take before it is undone: the cluster's setting, or less, so that the caller hears of it.
+/// Returns the time after which the change is rolled back: the cluster's setting, or less, so that the caller gets the
+/// result.
 fn timeout_ms(node: &Node, deadline: Deadline) -> u64 {
     const MARGIN: f64 = 0.8;
     let left_ms = (deadline.left_s() * 1e3 * MARGIN) as u64;
     left_ms.min(node.state().settings.count(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
 }
 
-/// Waits until an entry of the log, by its index, has had some effect on this instance.
+/// A function that waits until the log entry with the given index has had some effect on this instance.
 pub type Wait = fn(&Node, u64, Deadline) -> Result<()>;
 
-/// What is waited for on other instances.
+/// Describes an effect to wait for on all instances.
 pub struct Everywhere {
-    /// The RPC that returns when an entry of the log has had its effects there. It takes the index and seconds.
+    /// The RPC that returns once a log entry has had the effect there. It takes the index and a timeout in seconds.
     pub door: &'static str,
-    /// What the change is called in errors.
+    /// The name of the change in error messages.
     pub what: &'static str,
     pub includes: fn(&Instance) -> bool,
-    /// The same as the RPC, on this instance.
+    /// The local equivalent of the RPC.
     pub here: Wait,
 }
 
@@ -133,19 +136,19 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         instances.map(|instance| instance.name.clone()).collect()
     };
     let (door, here) = (all.door, all.here);
-    let (mut behind, mut complaint) = (included(), Deadline::after_ms(QUIET_MS));
+    let (mut behind, mut next_warning) = (included(), Deadline::after_ms(QUIET_MS));
     loop {
         let tasks: Vec<Task<Option<(InstanceName, Error)>>> = behind
             .into_iter()
             .map(|name| {
                 let round = Deadline::after_ms(ROUND_MS).min(deadline);
                 let task = move || {
-                    let asked = if name == node.me.name {
+                    let result = if name == node.me.name {
                         here(node, index, round)
                     } else {
                         ask_at(node, &name, door, index, round)
                     };
-                    asked.err().map(|error| (name, error))
+                    result.err().map(|error| (name, error))
                 };
                 Box::new(task) as Task<Option<(InstanceName, Error)>>
             })
@@ -157,15 +160,15 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         let Some((_, error)) = late.last() else { return Ok(()) };
         let names = late.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         if deadline.has_passed() {
-            let message = format!("{} is made, but has not reached {names} in time: {error}", all.what);
+            let message = format!("{} is committed, but has not reached {names} in time: {error}", all.what);
             return Err(Error::new(Code::Unknown, message));
         }
-        if complaint.has_passed() {
-            log::warn!("{} is made, and has not reached {names} yet: {error}", all.what);
-            complaint = Deadline::after_ms(QUIET_MS);
+        if next_warning.has_passed() {
+            log::warn!("{} is committed, but has not reached {names} yet: {error}", all.what);
+            next_warning = Deadline::after_ms(QUIET_MS);
         }
         behind = late.into_iter().map(|(name, _)| name).collect();
-        // An instance that can not be reached will be, or is offline soon.
+        // An unreachable instance will soon be either reachable or offline.
         let _ = node.catalog.changed.wait(Deadline::after_ms(PAUSE_MS).min(deadline));
     }
 }
@@ -189,12 +192,13 @@ pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, applied)
 }
 
-/// `picodata.peer.schema_applied(index, seconds)`: on a master, when its spaces have followed too.
+/// `picodata.peer.schema_applied(index, seconds)`: like `catch_up`, but a master also waits until its spaces are
+/// updated.
 pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, conformed)
 }
 
-/// The handler of an RPC of `Everywhere`.
+/// Serves the RPC of a `ClusterWait`.
 pub fn serve_wait(call: &mut Call<'_>, wait: Wait) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;

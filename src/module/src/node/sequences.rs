@@ -1,7 +1,7 @@
-//! Numbers of sequences on this instance: taken from ranges that it has leased through the catalog.
+//! Allocates sequence values on this instance, from ranges that it has leased through the catalog.
 //!
-//! A lease is an entry of the log, so a number is this instance's alone before it is handed out. What is leftover when
-//! the process ends is lost: sequences have gaps, never the same number twice.
+//! A lease is a Raft entry, so a value belongs to this instance alone before it is handed out. Unused values are lost
+//! when the process exits: sequences have gaps, but never duplicates.
 
 use crate::host::{Deadline, Event};
 use crate::node;
@@ -11,10 +11,10 @@ use sql::cluster::sequence_is_used_up;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 
-/// Numbers that one statement takes at most.
+/// The most values that one statement can take.
 const NUMBERS_MAX: usize = 1_000_000;
 
-/// Numbers that are left of a lease.
+/// The unused values of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lease {
     from: i64,
@@ -23,7 +23,7 @@ struct Lease {
 
 struct Leases {
     left: RefCell<HashMap<SequenceId, Lease>>,
-    /// Sequences for which a lease is on its way: others wait for it.
+    /// Sequences for which a lease request is in flight; other fibers wait for it.
     asked: RefCell<HashSet<SequenceId>>,
     answered: Event,
 }
@@ -69,7 +69,7 @@ impl Leases {
         while numbers.len() < count && lease.count > 0 {
             numbers.push(lease.from);
             lease.count -= 1;
-            // The last number of all may have none after it.
+            // The sequence's last value may be at the limit of `i64`.
             lease.from = lease.from.saturating_add(sequence.increment);
         }
         if lease.count == 0 {
@@ -91,7 +91,7 @@ impl Leases {
     }
 }
 
-/// Leases numbers from the catalog; tries again while others are faster.
+/// Leases values from the catalog, retrying when another instance gets there first.
 fn lease(sequence: &Sequence, missing: usize, deadline: Deadline) -> Result<Lease> {
     let node = node::get()?;
     let wanted = u32::try_from(missing).unwrap_or(u32::MAX).max(sequence.cache);
@@ -107,7 +107,7 @@ fn lease(sequence: &Sequence, missing: usize, deadline: Deadline) -> Result<Leas
         match node.propose(Op::SequenceLease { id: sequence.id, from, count }, deadline) {
             Ok(_) => return Ok(Lease { from, count }),
             Err(error) if error.code == Code::Conflict && !deadline.has_passed() => {
-                // Another instance leased from here: this instance hears of it next.
+                // Another instance has leased this range: catch up to see its lease.
                 node.raft.catch_up(deadline)?;
             }
             Err(error) => return Err(error),

@@ -1,5 +1,5 @@
-//! Requests to instances that have gone offline are not waited for: a process that hangs, or a machine that is gone,
-//! closes no connection. Reads are sent again to the instance that serves by now; the outcome of writes is not known.
+//! Fails pending requests to instances that have gone offline, because a hung process or a dead machine does not close
+//! its connections. Reads are then retried on the new master; the outcome of writes is unknown.
 
 use crate::node::Node;
 use catalog::{Instance, InstanceState, State};
@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct Silence(RefCell<BTreeMap<InstanceName, u64>>);
 
-/// The catalog changed.
+/// Fails the pending requests to instances that this catalog change has marked offline.
 pub fn on_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
     let mut online = node.silence.0.borrow_mut();
     online.retain(|name, incarnation| {
-        // One that has restarted has closed its connections.
+        // An instance that has restarted has already closed its connections.
         let Some(instance) = instances.get(name).filter(|instance| instance.incarnation == *incarnation) else {
             return false;
         };

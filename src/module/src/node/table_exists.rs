@@ -1,5 +1,5 @@
-//! `picodata.peer.table_exists(id)`: whether the catalog of the instance asked, the Raft leader, has the table. Members
-//! of an older version ask.
+//! `picodata.peer.table_exists(id)`: whether the catalog of the Raft leader has the table. Only members of an older
+//! version call it.
 
 use crate::host::Call;
 use crate::node;

@@ -1,4 +1,4 @@
-//! How a member answers instances that want to join: where the cluster is, and which replicaset a newcomer gets.
+//! The member's side of joining: tells a joining instance where the cluster is, and assigns it to a replicaset.
 
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-/// Below what the newcomer itself waits, so that it hears why.
+/// Shorter than the joining instance's own timeout, so that it gets the error.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// `picodata.peer.discover`: this instance is a member. The caller is another one, or looks for a cluster.
+/// `picodata.peer.discover` on a member. The caller is another member, or is looking for a cluster.
 pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
     let hello: Hello = decode(argument(call.args())?)?;
     if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_exchanged()) {
@@ -40,7 +40,7 @@ pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
         .filter(|instance| instance.is_online())
         .filter_map(|instance| instance.address.parse().ok())
         .collect();
-    // A member that does not know the cluster yet has not been let in itself.
+    // An instance that has not received the catalog yet is still joining itself.
     let answer = match state.cluster {
         Some(_) if !members.is_empty() => {
             Answer::Member { cluster_id: node.me.cluster_id.clone(), members, name: Some(node.config.name.clone()) }
@@ -50,7 +50,7 @@ pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
     reply(call, &encode(&answer)?)
 }
 
-/// `picodata.peer.join`: asked of any member, answered by the leader.
+/// `picodata.peer.join`: any member accepts it and forwards it to the leader.
 pub fn serve_join(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let bytes = argument(call.args())?.to_vec();
@@ -61,7 +61,7 @@ pub fn serve_join(call: &mut Call<'_>) -> Result<()> {
     let answer = match node.raft.leader() {
         Some(leader) if leader != node.me.raft_id => forward(node, &node.address_of(leader)?, &bytes, deadline)?,
         Some(_) => encode(&admit(node, request, deadline)?)?,
-        None => return Err(Error::new(Code::NoLeader, "the cluster has no Raft leader just now")),
+        None => return Err(Error::new(Code::NoLeader, "the cluster has no Raft leader at the moment")),
     };
     reply(call, &answer)
 }
@@ -74,7 +74,7 @@ fn forward(node: &Node, leader: &Address, request: &[u8], deadline: Deadline) ->
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 
-/// Gives the newcomer its replicaset, and waits until there is a master to copy from where it is not the first member.
+/// Assigns a joining instance to a replicaset and, unless it is the first member, waits for a master to copy from.
 fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Result<JoinAnswer> {
     let name = InstanceName(request.name.clone());
     let instance = Newcomer {
@@ -104,16 +104,16 @@ fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Resul
     Ok(answer)
 }
 
-/// An instance that has just died counts as online until the governor has missed it.
-fn await_verdict(node: &Node, newcomer: &Newcomer, deadline: Deadline) {
-    let Some(old) = &newcomer.succeeds else { return };
-    let patience = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
+/// Waits for the instance being replaced to go offline: one that has just died is online until the governor notices.
+fn await_verdict(node: &Node, joining: &Newcomer, deadline: Deadline) {
+    let Some(old) = &joining.succeeds else { return };
+    let timeout = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
     let is_offline = |state: &State| state.topology.instances.get(old).is_none_or(|old| !old.is_online()).then_some(());
     // If it stays online, the catalog refuses with the reason.
-    let _ = node.wait_for(deadline.min(patience), "the instance to be missed", is_offline);
+    let _ = node.wait_for(deadline.min(timeout), "the instance to go offline", is_offline);
 }
 
-/// What a member is told that is where it belongs, and has nothing to copy.
+/// Returns the response for a member that keeps its data and has nothing to copy.
 fn standing(state: &State, name: &InstanceName) -> Result<JoinAnswer> {
     let instance = state.topology.instance(name)?;
     let replicaset = state.topology.replicaset(&instance.replicaset)?;
@@ -121,7 +121,7 @@ fn standing(state: &State, name: &InstanceName) -> Result<JoinAnswer> {
     Ok(JoinAnswer { raft_id: instance.raft_id, replicaset_uuid, donors: Vec::new(), term })
 }
 
-/// What the newcomer is told, and the master whose storage it copies; None while it has to wait for one.
+/// Returns the response for a joining instance and the master to copy from; None while it must wait for a master.
 fn place(state: &State, name: &InstanceName) -> Option<(JoinAnswer, Option<InstanceName>)> {
     let place = state.topology.place(name)?;
     let donors: Vec<Address> = place.donor.iter().filter_map(|donor| donor.address.parse().ok()).collect();
@@ -130,7 +130,7 @@ fn place(state: &State, name: &InstanceName) -> Option<(JoinAnswer, Option<Insta
     Some((answer, place.donor.map(|donor| donor.name.clone())))
 }
 
-/// The one argument of these RPCs: binary data.
+/// Returns the only argument of these RPCs, which is binary.
 fn argument(args: &[u8]) -> Result<&[u8]> {
     let mut reader = Reader::new(args);
     reader.array_len()?;

@@ -1,4 +1,5 @@
-//! Puts the modules together: Raft on the local spaces, the catalog, and all that act on its changes.
+//! Creates and connects the components of a running instance: Raft, the catalog, and everything that reacts to its
+//! changes.
 
 use crate::access::{audited, latest, logins};
 use crate::admin::shutdown;
@@ -33,8 +34,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Starts Raft from what is on disk and registers the functions for other instances. The storage is open. `joined_in`
-/// is the term of the master that it was copied from, once.
+/// Starts Raft from the state on disk, and all background fibers. The storage must be open. `joined_in` is the term of
+/// the master from which the storage was originally copied.
 pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
     inbox::start()?;
     let pool = identity::pool(&config, me.member())?;
@@ -89,7 +90,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
     Ok(node)
 }
 
-/// The log on disk; on the first instance of a cluster, the beginning of one.
+/// Reads the log from disk; on the first instance of a cluster, creates it.
 fn restore_log(me: &Me, bootstrap: bool) -> Result<Log> {
     let state = disk::read_state()?;
     if !state.is_empty() {
@@ -106,13 +107,13 @@ fn restore_log(me: &Me, bootstrap: bool) -> Result<Log> {
     Ok(log)
 }
 
-/// Different on every instance and at every start.
+/// Returns a random seed that differs on every instance and at every start.
 fn seed(me: &Me) -> u64 {
     clock::precise_ns().rotate_left(32) ^ me.raft_id
 }
 
-/// After each transaction of Raft, on its fiber: tells all modules, waits for none. What goes wrong with one is logged
-/// and does not keep the news from the others, nor stop Raft.
+/// Notifies all components after each Raft transaction, on the Raft fiber, without waiting. A panic in one is logged
+/// and affects neither the others nor Raft.
 fn on_change(state: &Arc<State>) {
     let Ok(node) = node::get() else { return };
     let tell = |f: &dyn Fn()| {
@@ -138,7 +139,7 @@ fn on_change(state: &Arc<State>) {
     tell(&|| governor::on_change());
 }
 
-/// Raft's messages over the pool's connections.
+/// Sends Raft messages over the pool's connections.
 struct PeerTransport;
 
 impl crate::node::raft::Transport for PeerTransport {

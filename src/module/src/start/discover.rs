@@ -1,8 +1,7 @@
-//! The search for the cluster, over the network: asks peers, answers those that ask, until `boot::Discovery` has
-//! decided.
+//! The network side of cluster discovery: queries peers and responds to their queries until `boot::Discovery` decides.
 //!
-//! Runs before `box.cfg`, so a `MiniServer` answers on the instance's address meanwhile. What the search waits for is
-//! in the log, and in the status that this instance returns to an administrator.
+//! It runs before `box.cfg`, so a `DiscoveryServer` listens on the instance's address meanwhile. The reason for any
+//! wait is logged, and returned to an administrator who connects.
 
 use super::join::{JoinAnswer, JoinRequest};
 use super::passwords;
@@ -25,22 +24,21 @@ use wire::message::{decode, encode};
 
 pub const JOIN_DOOR: &str = "picodata.peer.join";
 
-/// How long one question may take.
+/// The timeout of one discovery request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the cluster may take to find a replicaset for this instance; it waits for the replicaset's first member
-/// meanwhile.
+/// The timeout of a join request, during which the cluster may wait for the replicaset's first member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Peers that can not be reached yet are asked again after this; nothing tells us when they come up.
+/// The retry interval for unreachable peers; there is no notification when they come up.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a process that has heard of no other listens before it founds a cluster. If it has lost its data folder,
-/// the members of its cluster connect within this time (`governor::observer`, `node::raft::watch`).
+/// How long a process that knows of no other listens before it founds a cluster. If it has lost its data folder, the
+/// members of its cluster connect within this time (`governor::observer`, `node::raft::leader_watch`).
 const LISTEN_ALONE: Duration = Duration::from_millis(300);
-/// How long a start waits for an answer at its own `advertise`, which a NAT may never give.
+/// The timeout for probing this instance's own `advertise` address, which may never respond behind a NAT.
 const ADVERTISE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Peers that a message names at most.
+/// The most peers that one message lists.
 const NAMED_MAX: usize = 5;
 
-/// What came of the search.
+/// The result of discovery.
 pub enum Found {
     /// This instance is to found the cluster.
     Nobody,
@@ -55,7 +53,7 @@ pub enum Found {
 /// Errors: `Config`.
 pub fn check_advertise(config: &Config) -> Result<()> {
     if config.advertise == config.listen {
-        // Then it could not listen.
+        // If another instance ran there, binding the address would fail anyway.
         return Ok(());
     }
     let hello = encode(&Discovery::new(&config.cluster, &config.name, config.advertise.clone(), []).hello())?;
@@ -73,7 +71,7 @@ pub fn check_advertise(config: &Config) -> Result<()> {
 
 /// Searches until the cluster is found or `join_timeout` passes.
 ///
-/// Errors: `ForeignCluster`, `NameTaken` and others that trying again can not help; `Timeout`.
+/// Errors: `ForeignCluster`, `NameTaken` and other permanent errors; `Timeout`.
 pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
     let peers = config.peers.iter().chain(&identity.called_by).cloned();
@@ -129,8 +127,8 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
     found
 }
 
-/// Asks the members of the cluster that this instance belongs to for its replicaset, until one answers or
-/// `join_timeout` passes. Founds nothing, whichever of them are silent.
+/// Sends join requests to the members of this instance's known cluster until one succeeds or `join_timeout` passes.
+/// Never founds a cluster, even if none of them responds.
 ///
 /// Errors: as `find`.
 pub fn ask_again(
@@ -164,7 +162,7 @@ pub fn join_deadline(config: &Config) -> Deadline {
     }
 }
 
-/// Whether another attempt can end otherwise.
+/// Whether retrying may succeed.
 pub fn may_pass(error: &Error) -> bool {
     !matches!(
         error.code,
@@ -179,18 +177,18 @@ pub fn may_pass(error: &Error) -> bool {
 
 struct Search {
     discovery: RefCell<Discovery>,
-    /// Peers that did not answer last time, and why.
+    /// The peers that did not respond last time, with their errors.
     silent: RefCell<BTreeMap<Address, Error>>,
-    /// Why the cluster that was found has no replicaset for this instance yet.
+    /// The error with which the cluster last refused the join request.
     refusal: RefCell<Option<Error>>,
-    /// Fires when a peer asked or answered.
+    /// Fires when a peer's request or response arrives.
     heard: Event,
-    /// The option of that name: an instance that replaces another founds no cluster.
+    /// The `replaces` option: an instance that replaces another never founds a cluster.
     replaces: Option<String>,
 }
 
 impl Search {
-    /// What keeps the search from its end, as a clause.
+    /// Describes what discovery is waiting for.
     fn obstacle(&self) -> String {
         if let Some(error) = &*self.refusal.borrow() {
             return format!("joining has to wait: {error}");
@@ -217,7 +215,7 @@ impl Search {
         format!("it waits for its peers: {}", described.join("; "))
     }
 
-    /// Asks every address, side by side, and waits for all answers.
+    /// Queries all addresses concurrently and waits for all responses.
     fn ask_all(self: &Rc<Self>, pool: &Rc<Pool>, addresses: BTreeSet<Address>) -> Result<()> {
         let hello = encode(&self.discovery.borrow().hello())?;
         let refusal: Rc<RefCell<Option<Error>>> = Rc::default();
@@ -251,7 +249,7 @@ impl Search {
         }
     }
 
-    /// Answers a peer that searches too.
+    /// Responds to a peer that is also in discovery.
     fn serve(&self, name: &str, args: &[u8]) -> Result<Vec<u8>> {
         if name != DISCOVER_DOOR {
             return Err(Error::new(Code::NotReady, "this instance is starting"));
@@ -267,11 +265,11 @@ impl Search {
     }
 }
 
-fn ask(pool: &Rc<Pool>, address: &Address, door: &str, message: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
+fn ask(pool: &Rc<Pool>, address: &Address, rpc: &str, message: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
     let mut args = Vec::with_capacity(message.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, message);
-    let answer = node::call(pool, address, door, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node::call(pool, address, rpc, &args, deadline).map_err(CallError::for_read)?;
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 

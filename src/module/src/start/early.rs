@@ -1,12 +1,15 @@
-//! Whether the rows in the folder are still of the replicaset's history, found out before they are read: reading takes
-//! the longer the more there are, and those of a diverged instance are discarded afterwards.
+//! Detects at startup, before the storage is opened, that this instance has diverged from its replicaset. Loading the
+//! rows can take long, and those of a diverged instance would be discarded anyway.
 //!
-//! What was noted beside the storage says which master the instance followed last, its last log how many rows it has,
-//! and another member which changes of master there were since. If it has diverged, this code says so to the governor,
-//! for which storage would have to be open otherwise, and waits until the instance's vote is taken. Whatever is not
-//! certain is left to `replication::history`, once storage is open.
+//! 1. A small file in the data folder says which master the instance followed last.
+//! 2. Another member reports the changes of master since then.
+//! 3. The last WAL file gives the instance's vector clock. It has diverged if that is past a switch point.
+//! 4. It then reports that to the governor through the discovery server, and waits until it is no longer a voter.
+//! 5. It takes a new identity and rejoins without data.
 //!
-//! Storage that Tarantool could not read goes the same way, unless no other member has the replicaset's rows.
+//! Uncertain cases are left to `replication::history`, once the storage is open.
+//!
+//! Storage that Tarantool could not read is handled the same way, unless no other member has the replicaset's rows.
 
 use super::passwords;
 use crate::governor::report::{self, PING_MS, Report};
@@ -30,34 +33,34 @@ use std::rc::Rc;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-/// How long the members may take to tell the changes of master: a start is not to wait for those that are silent.
+/// The timeout for fetching the history of masters: unresponsive members must not delay the start.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the governor may take to do without a diverged instance.
+/// How long to wait for the governor to stop depending on a diverged instance.
 const SPARE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it may take to do without one whose storage can not be read: that has nothing else to wait for.
+/// The same for an instance with unreadable storage, which has no alternative to waiting.
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// An answer that waits for that takes this long at most.
+/// The longest that a member delays its response while waiting for that.
 const WAIT_MS: u64 = 1_000;
 const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many members are asked at once.
+/// The most members that are queried at once.
 const ASKED_MAX: usize = 8;
 const READ_BYTES: usize = 1 << 20;
 
-/// The identity under which this member rejoins without its data, when that has diverged or can not be read, and no
-/// other member needs it. None when that is not so or not known.
+/// Returns a new identity under which this member rejoins without its data, if the data has diverged or is unreadable
+/// and no other member needs it. None otherwise, or if that is not known.
 pub fn anew_if_spare(config: &Config, folder: &Folder, identity: &Identity) -> Option<Identity> {
     let found = Early::new(config, folder, identity, process::unreadable()).and_then(|early| match early {
         Some(early) => {
-            let anew = early.anew(folder, identity);
+            let new_identity = early.anew(folder, identity);
             early.pool.close();
-            anew
+            new_identity
         }
         None => Ok(None),
     });
     found.unwrap_or_else(|error| {
         match process::unreadable() {
-            Some(_) => log::error!("this instance can not rejoin: {error}"),
-            None => log::info!("whether all rows here were acknowledged is found out after they are read: {error}"),
+            Some(_) => log::error!("this instance cannot rejoin: {error}"),
+            None => log::info!("the divergence check is postponed until the storage is open: {error}"),
         }
         None
     })
@@ -70,12 +73,12 @@ struct Early<'a> {
     members: BTreeSet<Address>,
     /// The last term whose master this instance followed or was, or a later one.
     seen: u64,
-    /// Why storage could not be read, if that was tried.
+    /// The error with which Tarantool failed to read the storage, if it did.
     unreadable: Option<&'static str>,
 }
 
 impl<'a> Early<'a> {
-    /// None when there is no member to ask, or no note.
+    /// Returns None when there is no member to query, or no usable record of the last master.
     fn new(
         config: &'a Config,
         folder: &Folder,
@@ -110,7 +113,7 @@ impl<'a> Early<'a> {
         let answer = match self.unreadable {
             Some(reason) => {
                 log::error!(
-                    "Tarantool can not read this instance's storage: {reason}; if others have all rows, \
+                    "Tarantool cannot read this instance's storage: {reason}; if others have all rows, \
                      it discards its data and rejoins"
                 );
                 answer
@@ -135,16 +138,16 @@ impl<'a> Early<'a> {
         }
         failpoint::reach("early.spared");
         log::warn!("instance {} discards its data and rejoins", self.config.name);
-        let anew = identity.anew(uuid::random()?, &self.request.cluster_id, self.members.clone());
-        if let Err(error) = folder.set_identity(&anew) {
-            // It may be there all the same, and must not stay.
+        let new_identity = identity.anew(uuid::random()?, &self.request.cluster_id, self.members.clone());
+        if let Err(error) = folder.set_identity(&new_identity) {
+            // The new identity may have been written despite the error, so restore the old one.
             folder.set_identity(identity)?;
             return Err(error);
         }
-        Ok(Some(anew))
+        Ok(Some(new_identity))
     }
 
-    /// Why the rows in the folder are not of the history.
+    /// Returns how the rows in the folder have diverged from the replicaset's history, if they have.
     fn stray(&self, folder: &Folder, answer: &HistoryAnswer) -> Result<Option<Stray>> {
         if !answer.history.is_past(self.seen) {
             return Ok(None);
@@ -156,24 +159,24 @@ impl<'a> Early<'a> {
         Ok(answer.history.stray(self.seen, &Vclock::from_iter(rows)))
     }
 
-    /// Reports this instance as diverged until it has no vote.
+    /// Reports this instance as diverged until the cluster no longer depends on it.
     ///
-    /// Errors: `Timeout`, and what else keeps it from being known.
+    /// Errors: `Timeout`, and errors from querying the members.
     fn wait_until_spared(&self, answer: HistoryAnswer) -> Result<()> {
         if answer.address != self.config.advertise.to_string() {
-            let message = format!("the cluster looks for this instance at {}", answer.address);
+            let message = format!("the cluster expects this instance at {}", answer.address);
             return Err(Error::new(Code::Unreachable, message));
         }
         let incarnation = Rc::new(Cell::new(answer.incarnation));
         let is_over = Rc::new(Event::new()?);
         let server = {
             let (is_over, incarnation) = (Rc::clone(&is_over), Rc::clone(&incarnation));
-            let answer = move |door: &str, args: &[u8]| match door {
+            let answer = move |rpc: &str, args: &[u8]| match rpc {
                 DISCOVER_DOOR => serve_introduction(args),
                 report::DOOR => serve_report(args, incarnation.get(), &is_over),
                 _ => Err(starting()),
             };
-            let waits = || "it waits until the cluster does without it, to join again".to_owned();
+            let waits = || "it waits until the cluster no longer depends on it, to rejoin".to_owned();
             MiniServer::start(&self.config.listen.to_string(), passwords(self.config), answer, waits)?
         };
         let is_readable = self.unreadable.is_none();
@@ -182,7 +185,7 @@ impl<'a> Early<'a> {
             match self.ask(WAIT_MS, deadline) {
                 Ok(answer) if answer.can_be_spared() => break Ok(()),
                 Ok(answer) if (answer.is_needed && is_readable) || deadline.has_passed() || fiber::is_cancelled() => {
-                    break Err(Error::new(Code::Timeout, "the cluster has not come to do without it in time"));
+                    break Err(Error::new(Code::Timeout, "timed out waiting for the cluster to stop depending on it"));
                 }
                 Ok(answer) => incarnation.set(answer.incarnation),
                 Err(error) => break Err(error),
@@ -193,7 +196,7 @@ impl<'a> Early<'a> {
         spared
     }
 
-    /// The first answer of any of the members, all of them asked at once.
+    /// Queries the members concurrently and returns the first successful response.
     fn ask(&self, wait_ms: u64, deadline: Deadline) -> Result<HistoryAnswer> {
         let request = encode(&HistoryRequest { wait_ms, ..self.request.clone() })?;
         let mut args = Vec::with_capacity(request.len() + 8);
@@ -227,7 +230,7 @@ fn starting() -> Error {
     Error::new(Code::NotReady, "this instance is starting")
 }
 
-/// Tells the leader which instance reports here.
+/// Handles the leader's exchange of identities.
 fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     reader.array_len()?;
@@ -238,7 +241,7 @@ fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
     Ok(reply)
 }
 
-/// The handler of reports, while storage is not open: an answer that says the same again waits, as there.
+/// Handles report requests while the storage is closed. As in `report::serve`, an unchanged response is delayed.
 fn serve_report(args: &[u8], incarnation: u64, is_over: &Event) -> Result<Vec<u8>> {
     let report = encode(&Report { incarnation, stray: true, ..Report::default() })?;
     let mut reader = Reader::new(args);

@@ -1,5 +1,5 @@
-//! `picodata.start(options)`, from Lua only, `picodata.options()`: what it takes, and `picodata.help([name])`. Also the
-//! reader of the YAML files from which the command line takes options.
+//! The handlers of `picodata.start(options)` (from Lua only), `picodata.options()` and `picodata.help([name])`, and the
+//! reader of the command line's YAML configuration files.
 
 use crate::host::Call;
 use crate::host::lua::{answer_bytes, bytes_arg};
@@ -34,21 +34,21 @@ pub fn serve_options(call: &mut Call<'_>) -> Result<()> {
     call.reply(&out)
 }
 
-/// The text is the Lua facade's.
+/// Returns the help text, which the Lua facade builds.
 pub fn serve_help(call: &mut Call<'_>) -> Result<()> {
     let text = setup::call("help", &call.copy())?;
     call.reply(&text)
 }
 
-/// `core.read_yaml(text, how)`: the MessagePack of a YAML text. `how` is the MessagePack of the top-level keys whose
-/// values are strings, or nil if all are, and of whether `${NAME}` stands for an environment variable.
+/// `core.read_yaml(text, how)`: converts YAML to MessagePack. `how` is a MessagePack pair: the top-level keys whose
+/// values are strings (nil for all), and whether to expand `${NAME}` from the environment.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn read_yaml(l: *mut lua_State) -> c_int {
     let read = |text: Option<&[u8]>, how: Option<&[u8]>| {
         let (Some(Ok(text)), Some(how)) = (text.map(std::str::from_utf8), how) else {
-            return Err(Error::new(Code::Argument, "YAML has to be in UTF-8"));
+            return Err(Error::new(Code::Argument, "YAML must be encoded in UTF-8"));
         };
         let (strings, has_variables): (Option<Vec<String>>, bool) = decode(how)?;
         let environment: Variables<'_> = &|name| std::env::var(name).ok();

@@ -1,11 +1,11 @@
-//! The messages between an instance that wants to join and the cluster: what is asked and what is answered.
+//! The request and response with which an instance joins the cluster.
 
 use boot::Address;
 use model::Format;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Asked of any member, which passes it to the Raft leader.
+/// Sent to any member, which forwards it to the Raft leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
     pub cluster: String,
@@ -18,7 +18,7 @@ pub struct JoinRequest {
     /// The UUID of the data that this instance has discarded.
     #[serde(default)]
     pub replaces: Option<String>,
-    /// The number in Raft under which this instance's log has lost its end; its data stays.
+    /// The Raft id to give up, because its log has lost its tail; the instance keeps its data.
     #[serde(default)]
     pub forgets: Option<u64>,
     /// The newest format that this instance's build reads.
@@ -26,12 +26,12 @@ pub struct JoinRequest {
     pub reads: Format,
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// The dead instance whose place it takes.
+    /// The name of the dead instance that it replaces.
     #[serde(default)]
     pub succeeds: Option<String>,
 }
 
-/// Where the new instance belongs.
+/// The joining instance's Raft id and replicaset.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinAnswer {
     pub raft_id: u64,

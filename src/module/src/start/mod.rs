@@ -1,8 +1,7 @@
-//! From an options table to a running member of the cluster.
+//! Startup: turns an options table into a running member of the cluster.
 //!
-//! `start` reads the configuration, locks the data folder, finds out what the folder and the peers know, opens
-//! Tarantool's storage as the replicaset demands, and starts Raft. It returns when the cluster has taken the instance
-//! in.
+//! `start` reads the configuration, locks the data folder, finds or founds the cluster, opens Tarantool's storage
+//! (copying it from a master if needed), and starts Raft. It returns when the instance is online.
 
 pub mod admission;
 mod assembly;
@@ -36,15 +35,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long the name of the address to listen on may take to be found.
+/// The timeout for resolving the listen address.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the cluster may take to let an instance in that it has accepted.
+/// How long an accepted instance may take to come online.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pause before a copy that failed is tried again: at first, and at most.
+/// The first and the longest pause before a failed copy is retried.
 const COPY_PAUSE_S: f64 = 0.2;
 const COPY_PAUSE_MAX_S: f64 = 30.0;
-/// The pause before a copy that can not be opened is discarded.
+/// The pause before a copy that cannot be opened is discarded.
 const REOPEN_PAUSE_S: f64 = 1.0;
 
 thread_local! {
@@ -53,15 +52,14 @@ thread_local! {
 
 /// `picodata.start(options)`: `options` is one MessagePack map.
 ///
-/// Errors: `Config` and what else stands in the way; the process is then as before and may try again, unless
-/// Tarantool's storage was opened already.
+/// Errors: `Config` and others. The call can then be retried, unless Tarantool's storage was already opened.
 pub fn start(options: &[u8]) -> Result<()> {
     if STARTED.get() {
-        let error = Error::new(Code::Config, "picodata.start was called already in this process");
+        let error = Error::new(Code::Config, "picodata.start was already called in this process");
         return Err(error.with_hint("run each instance in a process of its own"));
     }
     if box_cfg::is_open()? {
-        let error = Error::new(Code::Config, "this process has opened its storage already, with box.cfg");
+        let error = Error::new(Code::Config, "this process has already opened its storage with box.cfg");
         return Err(error.with_hint("call picodata.start in a new process; it calls box.cfg itself"));
     }
     let config = Config::read(options, processors())?;
@@ -74,7 +72,7 @@ pub fn start(options: &[u8]) -> Result<()> {
         audit::open(&folder.path().join(path), &config.name)?;
     }
     let identity = identity_of(&folder, &config)?;
-    // Deadlines count from the event loop's last turn, which lies before all that the script has done so far.
+    // Deadlines count from the event loop's last turn, which was before the script started: update the clock.
     fiber::sleep_zero();
     discover::check_advertise(&config)?;
     crate::host::error::set_place(&config.name, &folder.path().display().to_string());
@@ -109,15 +107,15 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     };
     let identity = match identity.stage {
         Stage::Member { .. } if folder.has_storage()? && !identity.is_making_storage => {
-            // Tarantool would say so too, but only after it has read all data.
+            // Check the address now: Tarantool would report a conflict only after loading all data.
             drop(Listener::bind(&config.listen.to_string(), Deadline::after(BIND_TIMEOUT))?);
-            if let Some(anew) = early::anew_if_spare(&config, folder, &identity) {
-                return run(config, folder, anew);
+            if let Some(new_identity) = early::anew_if_spare(&config, folder, &identity) {
+                return run(config, folder, new_identity);
             }
             identity
         }
         Stage::WithoutLog { .. } if !folder.has_storage()? => {
-            let message = format!("data_dir {} holds an identity, and no data with it", folder.path().display());
+            let message = format!("data_dir {} has an identity file but no data", folder.path().display());
             return Err(Error::new(Code::Corrupted, message).with_hint(
                 "restore the folder from a copy, or expel the instance and start it with an empty data_dir",
             ));
@@ -136,7 +134,7 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
         false => Origin::Nothing,
     };
     let Stage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap, joined_in } = identity.stage.clone() else {
-        return Err(Error::internal("an instance without a place in the cluster went on to start"));
+        return Err(Error::internal("the starting instance is not a member of a cluster"));
     };
     let me = Me {
         name: config.name.as_str().into(),
@@ -147,12 +145,12 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     };
     crate::node::identity::set_own(identity.member());
     failpoint::reach("start.placed");
-    // A member that has discarded its data tries until it has a copy that can be read.
+    // A member that has discarded its data retries until it has a readable copy.
     crate::host::process::set_tireless(is_rejoining);
     crate::host::process::set_opening(origin == Origin::Own);
     match open(&config, folder, &me, &identity, origin) {
         Err(error) if is_rejoining => {
-            log::error!("the copy can not be used, and another is taken: {error}");
+            log::error!("the copied storage is unusable, copying again: {error}");
             fiber::sleep(REOPEN_PAUSE_S);
             return Err(crate::host::process::begin_again());
         }
@@ -162,10 +160,10 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     crate::host::process::set_opening(false);
     failpoint::reach("start.storage_open");
     if !crate::host::readahead::enable() {
-        log::warn!("this build of Tarantool keeps its trees in another way; scans do not look ahead");
+        log::warn!("this build of Tarantool has an unknown tree layout; scans do not prefetch");
     }
     if !crate::host::relays::enable() {
-        log::warn!("this build of Tarantool keeps its relays in another way; acknowledgements are polled for");
+        log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
     }
     let node = assembly::assemble(config, me, bootstrap, joined_in)?;
     let _notes = waiting::Notes::start(node)?;
@@ -182,10 +180,11 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     awake::tell(node, &known.chain(others).collect());
     announce(node, is_founder, matches!(origin, Origin::Nothing | Origin::Copied)).map_err(|error| {
         match error.code {
-            Code::NoLeader => {
-                Error::new(Code::NoLeader, format!("this instance met no majority: {}", waiting::missing(node)))
-                    .with_hint("start the others, then this one again")
-            }
+            Code::NoLeader => Error::new(
+                Code::NoLeader,
+                format!("this instance could not reach a majority of the voters: {}", waiting::missing(node)),
+            )
+            .with_hint("start the others, then this one again"),
             _ => error,
         }
     })?;
@@ -198,22 +197,22 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     Ok(())
 }
 
-/// The storage that an instance begins with.
+/// The source of the storage that an instance starts with.
 #[derive(Clone, Copy, PartialEq)]
 enum Origin {
-    /// None yet, as the first member of its replicaset.
+    /// No storage yet: the instance is the first member of its replicaset.
     Nothing,
     Own,
-    /// Its own, but for Raft's log, which has lost its end.
+    /// Its own storage, except for the Raft log, which has lost its tail.
     WithoutLog,
     /// A copy of another member's storage.
     Copied,
 }
 
-/// Opens the storage, and takes from it what is not this instance's. Others can connect from then on.
+/// Opens the storage, starts listening, and deletes the data that does not belong to this identity.
 fn open(config: &Config, folder: &Folder, me: &Me, identity: &Identity, origin: Origin) -> Result<()> {
     let keep_identity = || {
-        // Not before: the log that was deleted would be taken for this instance's, or the one that is lost for whole.
+        // Sync the WAL first: after a crash the new identity must not meet the old Raft log, or miss a new one.
         folder.sync_logs()?;
         folder.set_identity(identity)
     };
@@ -239,7 +238,7 @@ fn open(config: &Config, folder: &Folder, me: &Me, identity: &Identity, origin: 
     }
 }
 
-/// The identity in the folder, or a new one, kept before any other instance hears of it.
+/// Reads the folder's identity, or creates one and saves it before any other instance learns of it.
 fn identity_of(folder: &Folder, config: &Config) -> Result<Identity> {
     if let Some(identity) = folder.identity()? {
         identity.check(config)?;
@@ -254,8 +253,8 @@ fn identity_of(folder: &Folder, config: &Config) -> Result<Identity> {
     Ok(identity)
 }
 
-/// Finds the cluster, or founds it, for an instance without data. Returns its identity, and the master whose storage it
-/// has a copy of now; the first member of a replicaset begins with nothing, and its identity is kept here.
+/// Finds or founds the cluster for an instance without data. Returns its identity and the master whose storage it has
+/// copied. The first member of a replicaset copies nothing, and its identity is saved here.
 fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(Identity, Option<boot::Address>)> {
     let deadline = discover::join_deadline(config);
     let is_rejoining = matches!(identity.stage, Stage::Rejoining { .. });
@@ -269,11 +268,11 @@ fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(I
             return Ok((placed, None));
         };
         if let Stage::Member { cluster_id, .. } = &identity.stage {
-            // Its data is gone, and with it Raft's log and votes, which others count on: it is a member no more.
+            // It has lost its data, including the Raft log and votes that others rely on, so it needs a new identity.
             log::warn!("instance {} has lost its data, and rejoins without any", config.name);
-            let anew = identity.anew(uuid::random()?, cluster_id, BTreeSet::new());
-            folder.set_identity(&anew)?;
-            return admission(config, folder, &anew);
+            let new_identity = identity.anew(uuid::random()?, cluster_id, BTreeSet::new());
+            folder.set_identity(&new_identity)?;
+            return admission(config, folder, &new_identity);
         }
         let Err(error) = copying::copy(config, folder, &placed, &donor) else {
             return Ok((placed, Some(donor)));
@@ -282,21 +281,21 @@ fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(I
         if is_final || !discover::may_pass(&error) || deadline.has_passed() || fiber::is_cancelled() {
             return Err(error);
         }
-        // The master that the cluster named may be gone, or not be the master any more: the cluster is asked again.
-        log::warn!("copying: the copy of {donor} failed, and is tried again: {error}");
+        // The master may be down or no longer the master, so the join request is repeated.
+        log::warn!("copying: the copy of {donor} failed and will be retried: {error}");
         fiber::sleep(pause_s);
         pause_s = (pause_s * 2.0).min(COPY_PAUSE_MAX_S);
     }
 }
 
-/// The identity that the cluster gives an instance without data, and the master whose storage it is to copy.
+/// Returns the identity that the cluster assigns to an instance without data, and the master to copy from.
 fn place(config: &Config, identity: &Identity) -> Result<(Identity, Option<boot::Address>)> {
     let found = match &identity.stage {
-        // An attempt that broke off after it was decided goes on where it stood.
+        // Resume an attempt to found the cluster that was interrupted after the decision.
         Stage::Member { bootstrap: true, .. } if identity.is_making_storage => {
             return Ok((Identity { is_making_storage: false, ..identity.clone() }, None));
         }
-        // It has no data any more, or none yet, of a cluster that is there: it must not found another.
+        // It has no data but belongs to an existing cluster, so it must not found another.
         Stage::Member { .. } => match discover::find(config, identity)? {
             Found::Nobody => return Err(alone(config)),
             found => found,
@@ -306,7 +305,7 @@ fn place(config: &Config, identity: &Identity) -> Result<(Identity, Option<boot:
             Found::Cluster { cluster_id: cluster_id.clone(), answer }
         }
         Stage::Joining => discover::find(config, identity)?,
-        Stage::WithoutLog { .. } => return Err(Error::internal("an instance with rows was to copy others")),
+        Stage::WithoutLog { .. } => return Err(Error::internal("an instance that has data must not copy storage")),
     };
     let (stage, donor) = match found {
         Found::Nobody => {
@@ -329,10 +328,10 @@ fn alone(config: &Config) -> Error {
         .with_hint("name some in `peers`, or give the instance an empty data_dir when the cluster is gone")
 }
 
-/// A member without its Raft log is given another number.
+/// Requests a new Raft id for a member that has lost its Raft log.
 fn another_number(config: &Config, identity: Identity) -> Result<Identity> {
     let Stage::WithoutLog { cluster_id, replicaset_uuid, joined_in, members, .. } = identity.stage.clone() else {
-        return Err(Error::internal("an instance with a Raft log was to take another number"));
+        return Err(Error::internal("an instance that has its Raft log must not change its Raft id"));
     };
     let answer = discover::ask_again(config, &identity, &cluster_id, &members)?;
     if answer.replicaset_uuid != replicaset_uuid {
@@ -344,7 +343,7 @@ fn another_number(config: &Config, identity: Identity) -> Result<Identity> {
     Ok(Identity { stage, ..identity })
 }
 
-/// The first entry of the log.
+/// Returns the first entry of a new cluster's log.
 fn founding(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
     Entry::new(Op::Bootstrap {
         cluster: config.cluster.clone(),
@@ -360,7 +359,7 @@ fn founding(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
     })
 }
 
-/// What that entry will make of this instance: found out before there is a log, by applying it to nothing.
+/// Returns the founder's Raft id and replicaset UUID, computed by applying the first entry to an empty catalog.
 fn founder_place(config: &Config, identity: &Identity, cluster_id: &str) -> Result<(u64, String)> {
     let mut state = State::default();
     state.apply(1, &founding(config, &identity.instance_uuid, cluster_id)).into_result()?;
@@ -382,9 +381,9 @@ fn newcomer(config: &Config, instance_uuid: &str) -> Newcomer {
     }
 }
 
-/// Tells the cluster that this process is here, under a new incarnation where it was here before, and waits to be
-/// online.
-fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
+/// Registers this process with the cluster, under a new incarnation if the instance has run before, and waits until it
+/// is online.
+fn announce(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     let deadline = Deadline::after(ADMISSION_TIMEOUT);
     let known = node.wait_for(deadline, "the cluster to send its state", |state| {
         state.topology.instances.get(&node.me.name).map(|record| record.state)
@@ -392,18 +391,18 @@ fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
     if known == InstanceState::Expelled {
         return Err(was_expelled(&node.me.name));
     }
-    let is_forced = node.config.wal_mode == WalMode::Fsync;
-    let was_forced = notes::read_number(notes::FORCED_KEY)? == 1;
-    if was_forced && !is_forced {
+    let is_synced = node.config.wal_mode == WalMode::Fsync;
+    let was_synced = notes::read_number(notes::FORCED_KEY)? == 1;
+    if was_synced && !is_synced {
         note_forced(false)?;
     }
-    // The first incarnation was counted when the cluster let the instance in; every later one is counted here, also
-    // when what it knows of the cluster is so old that it finds itself joining still.
-    let is_counted = is_founder || is_newcomer && known == InstanceState::Joining;
+    // Joining has registered the first incarnation. Every later one is registered here, even if the local catalog is so
+    // old that it still shows this instance as joining.
+    let is_counted = is_founder || is_new && known == InstanceState::Joining;
     let is_backup = restart::identity()?.is_backup;
     if !is_counted {
-        // What may be lost is what earlier incarnations have written, with the WAL mode that they had.
-        let lost_power = !was_forced && notes::read_number(notes::MACHINE_KEY)? != restart::machine()?;
+        // The writes that may be lost are those of earlier incarnations, so their WAL mode is what matters.
+        let lost_power = !was_synced && notes::read_number(notes::MACHINE_KEY)? != restart::machine()?;
         let instance = Newcomer { lost_power: lost_power || is_backup, ..newcomer(&node.config, &node.me.uuid) };
         let tier = node.config.tier.as_str().into();
         let entry = Entry::new(Op::Join { instance, tier, replaces: None });
@@ -429,17 +428,17 @@ fn announce(node: &Node, is_founder: bool, is_newcomer: bool) -> Result<()> {
     if is_backup {
         restart::forget_backup()?;
     }
-    if is_forced && !was_forced {
+    if is_synced && !was_synced {
         note_forced(true)?;
     }
     Ok(())
 }
 
-/// Notes whether everything that this instance has written is forced to the disk. It is until now, and so is the note:
-/// a machine that loses power must not lose it with the first rows that are not forced.
-fn note_forced(is_forced: bool) -> Result<()> {
+/// Records whether all of this instance's writes are synced to disk. Syncs before and after: earlier writes must be
+/// durable first, and a power loss must not lose the note together with the first unsynced rows.
+fn note_forced(is_synced: bool) -> Result<()> {
     restart::sync_logs()?;
-    notes::write_number(notes::FORCED_KEY, is_forced.into())?;
+    notes::write_number(notes::FORCED_KEY, is_synced.into())?;
     restart::sync_logs()
 }
 

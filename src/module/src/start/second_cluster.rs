@@ -1,6 +1,6 @@
-//! An instance that lost its data folder, and whose `peers` names only itself, founds a second cluster if no member of
-//! the first one calls it in time. The two never serve each other. When a member calls later, the instance drops the
-//! second cluster if nothing was stored there, and asks the first one to let it in.
+//! Undoes an accidental second cluster. An instance that has lost its data folder, and whose `peers` names only itself,
+//! founds a second cluster if no member of the first one connects in time. The two never serve each other. When a
+//! member connects later, the instance drops the second cluster if it is unused, and joins the first one.
 
 use crate::local::restart;
 use crate::node;
@@ -8,7 +8,7 @@ use boot::Hello;
 use catalog::State;
 use model::access::ROLE_ID_FIRST;
 
-/// Called for a member of another cluster that has connected. Does not return if the process restarts.
+/// Drops this cluster if it is unused and the caller's cluster expects this instance. Does not return in that case.
 pub fn give_up_if_unused(hello: &Hello) {
     let Ok(node) = node::get() else { return };
     if !hello.looks_for(&node.config.cluster, &node.config.name) || !is_unused(&node.state()) {
@@ -20,11 +20,11 @@ pub fn give_up_if_unused(hello: &Hello) {
         hello.address
     );
     if let Err(error) = restart::start_as_newcomer(&node.config, hello.address.clone()) {
-        log::error!("this instance can not restart: {error}");
+        log::error!("this instance cannot restart: {error}");
     }
 }
 
-/// Whether the cluster has only its founder and has never stored anything of a user.
+/// Whether the cluster has only its founder and has never stored any user data.
 fn is_unused(state: &State) -> bool {
     let schema = &state.schema;
     let has_schema = schema.finished_last() > 0

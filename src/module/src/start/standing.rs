@@ -1,4 +1,5 @@
-//! Whether this instance still is a member: an expelled one must not start on its old data, nor a copy of one that runs.
+//! Checks at startup that this instance is still a member. An expelled instance must not start on its old data, and a
+//! copy of a running instance must not start at all.
 
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline};
@@ -11,17 +12,17 @@ use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint}
 use model::{Code, Error, InstanceName, RaftId, Result};
 use std::collections::BTreeSet;
 
-/// `picodata.peer.standing(name, uuid, true, cluster_id)`: whether the instance that is asked knows this one to be
-/// expelled, whether it is this one itself, and the Raft id and UUID that its catalog has under the name. Earlier builds
-/// send and return fewer of these; the first returns a boolean alone.
+/// `picodata.peer.standing(name, uuid, true, cluster_id)`: returns whether the caller was expelled, whether the callee
+/// has the same identity, and the Raft id and UUID that the callee's catalog has for the name. Older builds send and
+/// return fewer values; the oldest returns only a boolean.
 pub const DOOR: &str = "picodata.peer.standing";
 const TIMEOUT_MS: u64 = 500;
 
-/// Before Raft starts on data that was here before: refuses when any member knows that this instance was expelled,
-/// given up or replaced. With others like it, it could take itself for the cluster. Refuses too when a process runs with
-/// the data that this is a copy of: it would get the other's messages.
+/// Runs before Raft starts on existing data. Fails if any member knows that this instance was expelled, declared lost
+/// or replaced: with others like it, it could take itself for the cluster. Also fails if this data is a copy of a
+/// running instance's, because it would receive that instance's messages.
 ///
-/// Restarts the process without its Raft log if that is of a Raft id which the instance has given up since.
+/// Restarts the process without its Raft log if the log belongs to a Raft id that the instance has since given up.
 pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     if state.topology.instances.is_empty() {
         return Ok(());
@@ -61,7 +62,7 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     if let Some(address) = answers.iter().find_map(|answer| answer.runs_at.as_ref()) {
         let message = format!("instance \"{}\" runs at {address}, and this data is a copy of its data", me.name);
         return Err(Error::new(Code::NameTaken, message)
-            .with_hint("stop that one first, or start the copies where they can not reach the original cluster"));
+            .with_hint("stop that one first, or start the copies where they cannot reach the original cluster"));
     }
     match answers.into_iter().filter_map(|answer| answer.record).max().filter(|(raft_id, _)| *raft_id > me.raft_id) {
         None => Ok(()),
@@ -77,11 +78,11 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     }
 }
 
-/// What one instance says of this one.
+/// One member's response about this instance.
 #[derive(Debug, Default)]
 struct Standing {
     is_expelled: bool,
-    /// The address at which this very instance runs already.
+    /// The address at which an instance with the same identity is already running.
     runs_at: Option<Address>,
     /// The Raft id and the UUID that its catalog has under this instance's name.
     record: Option<(RaftId, String)>,
@@ -99,7 +100,7 @@ impl Standing {
     }
 }
 
-/// The error of an instance that starts and is no member any more.
+/// Returns the error for an expelled instance that tries to start.
 pub fn was_expelled(name: &InstanceName) -> Error {
     let message = format!("instance \"{name}\" was expelled from the cluster");
     Error::new(Code::NameTaken, message).with_hint("to join again, start it with an empty data_dir")

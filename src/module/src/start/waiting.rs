@@ -1,4 +1,4 @@
-//! What a start waits for, in the log: an operator who looks at a process that does not come up finds the reason there.
+//! Logs what a starting instance is waiting for, so that an operator can see why it does not come up.
 
 use crate::host::{Deadline, Event, fiber};
 use crate::node::Node;
@@ -7,15 +7,15 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Most starts are over before that.
+/// The delay before the first line; most starts finish earlier.
 const FIRST_AFTER: Duration = Duration::from_secs(1);
-/// The least time between two lines, and the time after which the same is said again.
+/// The minimum interval between lines, and the interval at which an unchanged line is repeated.
 const CHANGED_AFTER: Duration = Duration::from_secs(1);
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
 
 pub struct Waiting {
     last: RefCell<String>,
-    /// When another line may come.
+    /// The earliest time of the next line.
     quiet_until: Cell<Deadline>,
     repeat_at: Cell<Deadline>,
 }
@@ -26,7 +26,7 @@ impl Waiting {
         Self { last: RefCell::default(), quiet_until: Cell::new(first), repeat_at: Cell::new(first) }
     }
 
-    /// Logs what is waited for, unless that was said lately. To be called again and again during the wait.
+    /// Logs the reason for the wait, unless it was logged recently. Call it repeatedly while waiting.
     pub fn note(&self, what: impl FnOnce() -> String) {
         if !self.quiet_until.get().has_passed() {
             return;
@@ -41,7 +41,7 @@ impl Waiting {
     }
 }
 
-/// Notes what a member with data waits for, until it is dropped.
+/// Logs in the background what a member with data is waiting for, until dropped.
 pub struct Notes {
     is_over: Rc<Cell<bool>>,
     over: Rc<Event>,
@@ -71,7 +71,7 @@ impl Drop for Notes {
     }
 }
 
-/// What this member lacks to take part, as a clause: voters that do not answer, while there is no leader.
+/// Describes what this member is waiting for; without a leader, lists the voters that do not respond.
 pub fn missing(node: &Node) -> String {
     let raft = node.raft.status();
     if raft.leader.is_some() {

@@ -1,5 +1,5 @@
--- `ffi.cdef`, `ffi.metatype` and `ffi.gc` of a sandbox. LuaJIT keeps C types for the life of the process and takes each
--- only once, but every load of a role brings its declarations and metatypes again.
+-- `ffi.cdef`, `ffi.metatype` and `ffi.gc` of a sandbox. LuaJIT keeps C types for the life of the process and accepts
+-- each only once, but every load of a role repeats its declarations and metatypes.
 local core = require('picodata.core')
 local ffi = require('ffi')
 local log = require('log')
@@ -8,7 +8,7 @@ jit.off(true, true)
 
 local c_types = {}
 
-local HINT = 'a C type can not change while its process lives: give it a new name'
+local HINT = 'a C type cannot change while its process lives: give it a new name'
 --- Without these metamethods the operation is an error, so they are always forwarded.
 local OPERATORS = {'__add', '__sub', '__mul', '__div', '__mod', '__pow', '__unm', '__lt', '__le', '__len', '__concat',
     '__call', '__pairs', '__ipairs', '__index', '__newindex'}
@@ -20,7 +20,7 @@ local DEFAULTS = {
     __tostring = function(object) return ('cdata<%s>: %p'):format(tostring(ffi.typeof(object)):sub(7, -2), object) end,
 }
 
---- The declarations that were made, by their normalized text.
+--- The existing declarations, by their normalized text.
 local declared = {}
 --- The owners of typedefs and constants, by name. LuaJIT silently ignores a second declaration of those.
 local owners = {}
@@ -41,7 +41,7 @@ local function without_comments(text)
     end
 end
 
---- The declarations and `#` lines of a text without comments.
+--- Splits C source without comments into declarations and `#` lines.
 local function split(text)
     local pieces, start, position, depth = {}, 1, 1, 0
     while true do
@@ -133,7 +133,7 @@ local function cdef(owner, text, ...)
     end
 end
 
---- A finalizer that raises would end the process.
+--- Runs a finalizer and logs its error, which would otherwise crash the process.
 local function finalize(owner, finalizer, object)
     local has_returned, failure = pcall(finalizer, object)
     if not has_returned then
@@ -144,7 +144,7 @@ end
 --- By the id of a C type: {forwarder = its real metatable, {key, owner, metatable}, ...}, the oldest sandbox first.
 local metatypes = {}
 
---- The registration that the running program has made for a type; otherwise the oldest.
+--- Returns the running program's registration for a type, or else the oldest.
 local function registration_of(metatype)
     if #metatype > 1 then
         local _, key = core.group()

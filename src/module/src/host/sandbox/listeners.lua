@@ -3,7 +3,7 @@
 --
 --   version 1 starts     binds the port, and is its only server
 --   version 2 starts     becomes the second server of the same socket; version 1 still gets the connections
---   version 1 retires    version 2 gets new connections, and those of version 1 run to their end
+--   version 1 retires    version 2 gets new connections, and those of version 1 run to completion
 --   the role is dropped  `release` finds no server, and closes the socket
 --
 -- A listener is {socket, address, servers, changed}; a server is {owner, key, group, serve, handler}.
@@ -69,7 +69,8 @@ local close_unused = own.uninterrupted(function(owner)
     end
 end)
 
---- The listener at this address that a server can join. A sandbox that listens twice fails, as a process would.
+--- Returns the listener at this address that a server can share. A sandbox that listens twice fails, as a process
+--- would.
 local function find(server, name)
     for listener in pairs(owned[server.owner] or {}) do
         if listener.name == name then
@@ -104,12 +105,12 @@ function listeners.listen(server, host, port, given, timeout)
     local name = tonumber(port) ~= 0 and ('%s:%s'):format(host, port) or nil
     local listener = name and find(server, name)
     if listener == nil then
-        -- One that is held may have the same port under another name.
+        -- An unused listener that is still held may have the same port under another name.
         close_unused(server.owner)
         listener = bind(host, port, options, timeout)
         if listener.socket == nil then
             -- Tarantool 2.6 gives no reason.
-            return nil, listener.address or ('can not listen on %s:%s: %s'):format(host, port, errno.strerror())
+            return nil, listener.address or ('cannot listen on %s:%s: %s'):format(host, port, errno.strerror())
         end
         owned[server.owner] = owned[server.owner] or {}
         owned[server.owner][listener], listener.name = true, name

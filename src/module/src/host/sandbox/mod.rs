@@ -5,7 +5,7 @@
 //! | `sandbox.lua` | globals, libraries, fibers and log lines |
 //! | `modules.lua` | the files of a role, `require` and `package` |
 //! | `c_types.lua` | FFI declarations and metatypes, which LuaJIT keeps for the whole process |
-//! | `listeners.lua` | the sockets of `socket.tcp_server`, which pass from one version to the next |
+//! | `listeners.lua` | the sockets of `socket.tcp_server`, which are handed over from one version to the next |
 //! | `sizes.lua` | an estimate of the memory that a sandbox holds |
 
 use super::lua::answer_bytes;
@@ -33,7 +33,7 @@ pub fn open(group: Group, kind: &str, name: &str) -> Result<(), Raised> {
     LUA.call(c"open", &[Arg::Number(group.0), kind.into(), name.into()]).map(drop)
 }
 
-/// Interrupts all that runs in a sandbox, and frees it. Its ports stay open until `release_ports`. Does not yield.
+/// Interrupts all programs of a sandbox and frees it. Its ports stay open until `release_ports`. Does not yield.
 pub fn close(group: Group) {
     group.close();
     if let Err(raised) = LUA.call(c"close", &[Arg::Number(group.0)]) {
@@ -59,8 +59,8 @@ pub fn by_size() -> Result<Vec<(Group, usize)>> {
     Ok(sizes)
 }
 
-/// Runs two cycles of the garbage collector, in slices: the first may have begun before the garbage came about. Returns the
-/// fewest bytes that Lua took meanwhile: programs begin to fill the room as soon as there is some.
+/// Runs two garbage collection cycles in slices; the first may have begun before the garbage was created. Returns the
+/// lowest memory usage seen meanwhile, because programs start to use memory as soon as it is freed.
 pub fn collect() -> Result<usize> {
     let mut fewest = usize::MAX;
     LUA.call(c"flush_traces", &[])?;
@@ -96,7 +96,7 @@ pub unsafe extern "C-unwind" fn task(l: *mut lua_State) -> c_int {
     unsafe { answer_bytes(l, || Ok(context::task().unwrap_or_default().into_bytes())) }
 }
 
-/// `core.give_way()`: see `supervisor::give_way`.
+/// `core.give_way()`: see `watchdog::throttle_after_wake`.
 ///
 /// # Safety
 /// As `group`.

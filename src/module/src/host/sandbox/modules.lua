@@ -20,10 +20,10 @@ local modules = {}
 local OWN_PATH = '?.lua;?/init.lua'
 local ROCKS_PATH = '.rocks/share/tarantool/?.lua;.rocks/share/tarantool/?/init.lua'
 local ROCKS_CPATH = '?.so;.rocks/lib/tarantool/?.so'
---- So much of a file is compiled between two yields.
+--- The number of bytes of a file that are compiled between two yields.
 local SLICE_BYTES = 32 * 1024
 
---- Nothing can interrupt a loop that the JIT has compiled.
+--- Turns the JIT off for a chunk: the watchdog cannot interrupt a compiled loop.
 local function interpreted(chunk, ...)
     if chunk ~= nil then
         jit.off(chunk, true)
@@ -34,7 +34,7 @@ end
 --- Compiles a file of the role. With `may_yield`, other fibers run meanwhile.
 local function compile(instance, path, env, may_yield)
     local content = instance.files[path]
-    -- Lua may have any bytes in its strings.
+    -- The content may not be encoded text: Lua strings can hold any bytes.
     local is_text, text = pcall(decode, content)
     text = is_text and text or content
     local position = 1
@@ -48,14 +48,14 @@ local function compile(instance, path, env, may_yield)
     return interpreted(load(may_yield and read_slice or text, ('@%s/%s'):format(instance.name, path), 't', env))
 end
 
---- Whether a file that does not compile may be valid Lua that is never loaded here: libraries bring files for Lua 5.3,
---- and data can exceed a limit of LuaJIT.
+--- Whether a file that does not compile may be valid Lua that is never loaded here: libraries ship files for Lua 5.3,
+--- and data files can exceed a limit of LuaJIT.
 local function may_be_unused(path, failure)
     local is_for_other_lua = failure:find("near '[&|~/<>]'$") or failure:find('has more than %d+ constants')
     return path ~= 'init.lua' and (is_for_other_lua or ('/' .. path):find('/%.rocks/')) ~= nil
 end
 
---- Adds a file to a role. Lua files are compiled now, so that `require` does not yield, and a typing error stops the
+--- Adds a file to a role. Lua files are compiled now, so that `require` does not yield and a syntax error stops the
 --- deploy.
 function modules.add_file(instance, path, content)
     instance.files[path] = content
@@ -64,13 +64,13 @@ function modules.add_file(instance, path, content)
         if chunk == nil and not may_be_unused(path, failure) then
             script.raise('SYNTAX', '%s', failure)
         elseif chunk == nil then
-            log.warn('%s: a file can not be required: %s', instance.owner, failure)
+            log.warn('%s: a file cannot be required: %s', instance.owner, failure)
         end
         instance.chunks[path] = chunk or failure
     end
 end
 
---- The file of the role that a path means: one relative to the role's folder or to the working directory, or one that
+--- Resolves a path to a file of the role. The path is relative to the role's folder or to the working directory, or
 --- begins with the role's name, as those from `debug.sourcedir()` do.
 local function find_file(instance, path)
     local cwd = path:sub(1, 1) == '/' and (fio.cwd() or ''):gsub('/?$', '/', 1)
@@ -89,7 +89,7 @@ local function find_file(instance, path)
     return instance.files[whole] and whole or instance.files[within] and within or nil
 end
 
---- The first file of the role that a list of templates gives for a module.
+--- Returns the first file of the role that matches a module name under the search templates.
 local function search_role(instance, name, templates)
     local stem = name:gsub('%.', '/'):gsub('%%', '%%%%')
     for template in templates:gmatch('[^;]+') do
@@ -101,7 +101,7 @@ local function search_role(instance, name, templates)
     end
 end
 
---- The same on the machine's disk, for the templates that the role has added to the process's.
+--- Like `search_role`, on the machine's disk, using only the templates that the role has added.
 local function search_disk(name, templates, process_templates)
     local added = {}
     for template in templates:gmatch('[^;]+') do
@@ -124,7 +124,8 @@ local function run_file(path, instance, chunk, name)
     return result
 end
 
---- Whether this thread is within the top level of a file. The stack tells; a flag would stay set after an error.
+--- Whether this thread is running the top level of a file. It checks the stack, because a flag would stay set after an
+--- error.
 local function is_loading(instance, path)
     for level = 2, instance.first_names[path] and math.huge or 0 do
         local frame = debug.getinfo(level, 'f')
@@ -167,7 +168,7 @@ end
 --- The `luaopen_` functions of libraries that roles brought, by name and digest. A library is never unloaded.
 local c_libraries = {}
 
---- The dynamic linker reads only files, so the library is written to one for a moment.
+--- Loads a C library of a role. The dynamic linker reads only files, so it is written to a temporary one.
 local function open_role_library(content, name)
     local id = name .. ' ' .. digest.sha256_hex(content)
     if c_libraries[id] == nil then
@@ -178,7 +179,7 @@ local function open_role_library(content, name)
             c_libraries[id], failure = open_library(path, name)
         end
         os.remove(path)
-        return c_libraries[id], failure or 'the temporary folder has no room'
+        return c_libraries[id], failure or 'cannot write to the temporary folder'
     end
     return c_libraries[id]
 end
@@ -311,7 +312,7 @@ local function new_package(instance, replaced)
     return own_package
 end
 
---- Gives a new sandbox its functions that load code. `loaded` has the modules that it begins with.
+--- Installs the code-loading functions in a new sandbox. `loaded` has its initial modules.
 function modules.install(instance, loaded, replaced)
     local env = instance.env
     instance.chunks, instance.first_names = {}, {}

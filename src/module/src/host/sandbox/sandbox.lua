@@ -19,7 +19,7 @@ local SORT_LEVELS_MAX = 50
 
 --- The open sandboxes by their keys.
 local all = {}
---- For each Lua thread the key of the sandbox that it ran last.
+--- For each Lua thread, the key of the sandbox that it last ran.
 local threads = setmetatable({}, {__mode = 'k'})
 
 --- The sandbox of the program on this fiber, if there is one.
@@ -51,7 +51,7 @@ local function packed(...)
     return {count = select('#', ...), ...}
 end
 
---- Calls a function under the watchdog, as the body of the running fiber, which ends when `group` is closed.
+--- Calls a function under the watchdog, as the body of the running fiber. It is interrupted when `group` is closed.
 local function supervise(key, group, is_connection, body, args)
     local results
     local function run()
@@ -75,7 +75,7 @@ local function fiber_library(key)
             return start(supervise, key, core.group() or key, false, body, packed(...))
         end
     end
-    local function giving_way(wait)
+    local function throttled(wait)
         return function(...)
             wait(...)
             core.give_way()
@@ -84,8 +84,8 @@ local function fiber_library(key)
     return overlay(fiber, {
         new = supervised(fiber.new),
         create = script.outside_of_tasks('fiber.create', supervised(fiber.create)),
-        sleep = script.outside_of_tasks('fiber.sleep', giving_way(fiber.sleep)),
-        yield = script.outside_of_tasks('fiber.yield', giving_way(fiber.yield)),
+        sleep = script.outside_of_tasks('fiber.sleep', throttled(fiber.sleep)),
+        yield = script.outside_of_tasks('fiber.yield', throttled(fiber.yield)),
     })
 end
 
@@ -132,7 +132,7 @@ end
 --- The names that any sandbox has added to its `string`.
 local string_methods = {}
 
---- All strings of the process share one metatable. Only methods that it lacks can depend on the sandbox.
+--- Looks up a string method in the current sandbox. All strings share one metatable, so only added methods can differ.
 local function find_string_method(_, name)
     if string_methods[name] then
         local instance = current()
@@ -152,7 +152,7 @@ local STRING_METATABLE = {
     end,
 }
 
---- The function, refused when the fiber's stack is nearly full: it calls Lua from C.
+--- Wraps a function that calls Lua from C, so that it raises when the fiber's stack is nearly full.
 local function checking_stack(func)
     return function(...)
         core.check_stack()
@@ -170,7 +170,7 @@ rawset(string, 'gsub', function(text, pattern, replacement, count)
 end)
 
 local sort = table.sort
---- The calls of `sort` that have not returned. It stays too large after an error.
+--- The number of `sort` calls in progress. It stays too large after an error.
 local open_sorts = 0
 
 local function count_sorts_on_stack()
@@ -182,8 +182,8 @@ local function count_sorts_on_stack()
     return count
 end
 
---- The stack has room for thousands of levels of `sort`. But in a Tarantool that is linked with the system's libunwind,
---- the time of an error grows with the square of the C calls that it leaves, and nothing can interrupt it.
+--- `table.sort` with a nesting limit. The stack could hold thousands of levels, but with the system's libunwind the
+--- time to raise an error grows with the square of the C frames that it unwinds, and nothing can interrupt it.
 local function sort_with_depth_limit(...)
     core.check_stack()
     local outer = open_sorts < SORT_LEVELS_MAX and open_sorts or count_sorts_on_stack()
@@ -207,7 +207,7 @@ local function libraries(instance)
         fiber = fiber_library(instance.key),
         jit = overlay(jit, {on = function() end}),
         math = overlay(math),
-        os = overlay(os, {exit = function() error(('a %s does not end its instance'):format(instance.kind), 2) end}),
+        os = overlay(os, {exit = function() error(('a %s cannot stop its instance'):format(instance.kind), 2) end}),
         socket = overlay(socket, {tcp_server = function(...) return tcp_server(instance, ...) end}),
         string = setmetatable(table.copy(string), STRING_METATABLE),
         table = overlay(table, {sort = sort_with_depth_limit}),
@@ -226,7 +226,7 @@ function sandbox.open(key, kind, name)
     all[key] = instance
 end
 
---- The sandbox with this key. Its users keep their own state in it.
+--- Returns the sandbox with this key. Callers keep their own state in it.
 function sandbox.get(key)
     return all[key]
 end
@@ -235,7 +235,7 @@ function sandbox.add_file(key, path, content)
     modules.add_file(all[key], path, content)
 end
 
---- Until `release_ports`, ports stay open when a server is closed: the next start may want them.
+--- Keeps ports open until `release_ports`, even when their server is closed: the next start may need them.
 function sandbox.hold_ports(instance)
     listeners.hold(instance.owner)
 end
@@ -267,12 +267,12 @@ function sandbox.sizes(bytes_max)
     return msgpack.encode(answer)
 end
 
---- Traces of compiled libraries keep alive what they were specialized for, which may belong to a closed sandbox.
+--- Flushes JIT traces, which keep alive the objects that they were specialized for, even in a closed sandbox.
 function sandbox.flush_traces()
     jit.flush()
 end
 
---- Collects garbage for a moment; returns something at the end of a cycle.
+--- Runs one step of garbage collection; returns 'done' at the end of a cycle.
 function sandbox.collect()
     return collectgarbage('step', 1024) and 'done' or nil
 end

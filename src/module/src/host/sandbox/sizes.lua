@@ -22,7 +22,7 @@ local function is_users(source)
     return not (source:find('^=?picodata%.') or source:find('^@builtin/') or source == '=[C]')
 end
 
---- For each type a function that passes the values that an object refers to to `visit`, until that returns true.
+--- For each type, a function that calls `visit` on the values that an object refers to, until it returns true.
 local REFERENCES = {
     table = function(object, visit)
         visit(debug.getmetatable(object))

@@ -1,12 +1,12 @@
-//! The catalog's snapshot, written in slices beside the one that counts. The tx thread is never kept for long, however
-//! large the catalog is:
+//! Writes a new catalog snapshot in small steps, next to the current one, so that even a large catalog never blocks the
+//! tx thread for long:
 //!
 //! ```text
-//! encode       on a worker thread, while the log goes on
-//! clear        what an attempt that broke off has left
-//! write        a chunk in each transaction
-//! turn         the new snapshot counts
-//! clear        the one before it
+//! encode       on a worker thread, while the log keeps growing
+//! clear        the leftovers of an interrupted attempt
+//! write        one chunk in each transaction
+//! switch       the new snapshot becomes the current one
+//! clear        the previous snapshot
 //! ```
 
 use crate::host::{Transaction, failpoint};
@@ -15,21 +15,21 @@ use model::Result;
 
 /// A snapshot that is being written.
 pub struct Compaction {
-    /// The entry that it stands at.
+    /// The index of the last entry that it includes.
     pub index: u64,
     bytes: Vec<u8>,
     side: Side,
     /// How many chunks are written.
     written: usize,
-    /// Whether it counts.
+    /// Whether it has become the current snapshot.
     is_kept: bool,
 }
 
-/// How far a slice has brought it.
+/// The result of one compaction step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slice {
     Written,
-    /// The snapshot counts from now on.
+    /// The new snapshot has just become the current one.
     Kept,
     Done,
 }
@@ -40,10 +40,10 @@ impl Compaction {
         Ok(Self { index, bytes, side, written: 0, is_kept: false })
     }
 
-    /// Carries out the next slice, one transaction.
+    /// Runs the next step, in one transaction.
     ///
-    /// Errors: Tarantool's, such as `Storage` when the disk is full. The snapshot before this one counts then, and what
-    /// was written is cleared by the next attempt.
+    /// Errors: Tarantool's, such as `Storage` when the disk is full. The previous snapshot stays current then, and the
+    /// next attempt clears what was written.
     pub fn go_on(&mut self) -> Result<Slice> {
         let transaction = Transaction::begin()?;
         let slice = self.slice()?;

@@ -1,4 +1,4 @@
-//! Raft's rows in the local spaces: the log, the values beside it, and the catalog's snapshot in chunks.
+//! Raft's storage in local spaces: the log, the persistent state, and the catalog snapshot in chunks.
 //!
 //! Everything here runs inside a transaction of the caller or reads at start; the formats of the rows are those of the
 //! crate `consensus`.
@@ -9,7 +9,7 @@ use consensus::{LogRow, Persist, StateKey};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, Result};
 
-/// Ids of the local spaces. Tables of users start at `catalog`'s first table id, above all of these.
+/// Ids of the local spaces. Users' tables start at `catalog`'s first table id, above all of these.
 pub const LOG: u32 = 512;
 pub const STATE: u32 = 513;
 pub const CATALOG: u32 = 514;
@@ -17,17 +17,17 @@ pub const CATALOG: u32 = 514;
 /// A tuple holds at most 1 MiB by Tarantool's default; a chunk stays well below.
 const CHUNK_BYTES_MAX: usize = 512 << 10;
 
-/// What an entry of the log may have, which is one tuple.
+/// The size limit of a log entry, which is stored as one tuple.
 pub const ENTRY_BYTES_MAX: usize = (1 << 20) - (4 << 10);
 
-/// The spaces to create for this.
+/// The definitions of these spaces.
 pub const SPACES: &[SpaceSpec] = &[
     (LOG, "_pico_raft_log", &[("index", "unsigned"), ("term", "unsigned"), ("entry", "varbinary")]),
     (STATE, "_pico_raft_state", &[("key", "string"), ("value", "varbinary")]),
     (CATALOG, "_pico_catalog", &[("chunk", "unsigned"), ("bytes", "varbinary")]),
 ];
 
-/// Writes what a `Ready` says, in its order.
+/// Persists the changes of a `Ready`, in order.
 pub fn write(persist: &Persist) -> Result<()> {
     if let Some(from) = persist.truncate_from {
         delete_log(IteratorKind::Ge, from)?;
@@ -54,13 +54,13 @@ pub fn write(persist: &Persist) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the log, the values beside it and the catalog; this instance's notes stay.
+/// Deletes the log, the persistent state and the catalog; this instance's notes are kept.
 pub fn clear() -> Result<()> {
     clear_spaces(&[LOG, STATE, CATALOG])
 }
 
-/// Deletes all that belongs to one instance only: to another one, whose storage was copied. Rows of global tables are
-/// local too, and are replaced when the cluster's state comes.
+/// Deletes all instance-specific data, after the storage was copied from another instance. Rows of global tables are
+/// local too; they are replaced when a Raft snapshot arrives.
 pub fn clear_all() -> Result<()> {
     clear_spaces(&[LOG, STATE, CATALOG, notes::NOTES.0])
 }
@@ -80,7 +80,7 @@ fn clear_spaces(spaces: &[u32]) -> Result<()> {
     transaction.commit()
 }
 
-/// Deletes the rows on one side of an index, which included.
+/// Deletes the log rows on one side of an index, inclusive.
 fn delete_log(side: IteratorKind, index: u64) -> Result<()> {
     let key = |index: u64| {
         let mut key = Vec::with_capacity(10);
@@ -88,14 +88,14 @@ fn delete_log(side: IteratorKind, index: u64) -> Result<()> {
         write_uint(&mut key, index);
         key
     };
-    let mut doomed = Vec::new();
+    let mut to_delete = Vec::new();
     let mut tuples = Space(LOG).iterate(0, side, &key(index))?;
     let mut tuple = Vec::new();
     while tuples.copy_next(&mut tuple)? {
-        doomed.push(read_log_row(&tuple)?.index);
+        to_delete.push(read_log_row(&tuple)?.index);
         tuple.clear();
     }
-    for index in doomed {
+    for index in to_delete {
         Space(LOG).delete(0, &key(index))?;
     }
     Ok(())
@@ -119,24 +119,23 @@ fn read_log_row(tuple: &[u8]) -> Result<LogRow> {
     Ok(LogRow { index, term, bytes: reader.bin().map_err(corrupted)?.to_vec() })
 }
 
-/// The values beside the log. Empty on an instance that never was a member.
+/// Reads Raft's persistent state. Empty on an instance that was never a member.
 pub fn read_state() -> Result<Vec<(StateKey, Vec<u8>)>> {
     let mut values = Vec::new();
     for_each(STATE, |tuple| {
         let mut reader = Reader::new(tuple);
         reader.array_len().map_err(corrupted)?;
         let name = reader.str().map_err(corrupted)?;
-        let key = StateKey::from_name(name).ok_or_else(|| {
-            Error::new(Code::Corrupted, format!("_pico_raft_state has a key \"{name}\" that is not known"))
-        })?;
+        let key = StateKey::from_name(name)
+            .ok_or_else(|| Error::new(Code::Corrupted, format!("_pico_raft_state has an unknown key \"{name}\"")))?;
         values.push((key, reader.bin().map_err(corrupted)?.to_vec()));
         Ok(())
     })?;
     Ok(values)
 }
 
-/// The place of the catalog's snapshot. There are two, so that one can be written while the other counts: the first row
-/// says which does. Format 1 knows the first only.
+/// One of the two slots for the catalog snapshot. One can be written while the other is current; the first row says
+/// which is current. Format 1 has only the first slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     First,
@@ -151,17 +150,17 @@ impl Side {
         }
     }
 
-    /// The keys of the side's chunks lie between these.
+    /// The exclusive bounds of the keys of this slot's chunks.
     fn keys(self) -> (u64, u64) {
         let below = (self as u64) << 32;
         (below, below + (1 << 32))
     }
 }
 
-/// The first row of the catalog's space.
+/// The first row of the catalog's space, which points to the current snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// The entry that the snapshot stands at.
+    /// The index of the last entry that the snapshot includes.
     pub index: u64,
     pub side: Side,
 }
@@ -192,7 +191,7 @@ fn write_catalog_row(key: u64, bytes: &[u8]) -> Result<()> {
     Space(CATALOG).replace(&row).map(drop)
 }
 
-/// Which snapshot counts; None where none was written yet.
+/// Reads the pointer to the current snapshot; None if there is no snapshot yet.
 pub fn catalog_head() -> Result<Option<Head>> {
     let Some(tuple) = Space(CATALOG).get(0, &[0x91, 0])? else { return Ok(None) };
     let tuple = tuple.to_vec();
@@ -201,7 +200,7 @@ pub fn catalog_head() -> Result<Option<Head>> {
     reader.bin().and_then(Head::read).map(Some).map_err(corrupted)
 }
 
-/// Has another snapshot count.
+/// Makes another snapshot the current one.
 pub fn set_catalog_head(head: Head) -> Result<()> {
     write_catalog_row(0, &head.to_bytes())
 }
@@ -216,16 +215,15 @@ pub fn write_chunk(side: Side, number: usize, chunk: &[u8]) -> Result<()> {
     write_catalog_row(side.keys().0 + 1 + number as u64, chunk)
 }
 
-/// Deletes a few chunks of a side, the last ones first, so that what is left never has a gap. Returns whether none is
-/// left.
+/// Deletes a few chunks of a slot, last first, so that the rest never has a gap. Returns whether the slot is empty.
 pub fn clear_some(side: Side) -> Result<bool> {
     const CHUNKS: usize = 4;
     let (below, above) = side.keys();
     let mut end = vec![0x91];
     write_uint(&mut end, above);
     let mut tuples = Space(CATALOG).iterate(0, IteratorKind::Lt, &end)?;
-    let mut doomed = Vec::with_capacity(CHUNKS);
-    while doomed.len() < CHUNKS
+    let mut to_delete = Vec::with_capacity(CHUNKS);
+    while to_delete.len() < CHUNKS
         && let Some(tuple) = tuples.next_tuple()?
     {
         let tuple = tuple.to_vec();
@@ -234,14 +232,14 @@ pub fn clear_some(side: Side) -> Result<bool> {
         if key <= below {
             break;
         }
-        doomed.push(key);
+        to_delete.push(key);
     }
-    for key in &doomed {
+    for key in &to_delete {
         let mut row = vec![0x91];
         write_uint(&mut row, *key);
         Space(CATALOG).delete(0, &row)?;
     }
-    Ok(doomed.len() < CHUNKS)
+    Ok(to_delete.len() < CHUNKS)
 }
 
 /// Replaces the catalog's snapshot, which is the state as of the log's entry `index`, within the caller's transaction.
@@ -253,7 +251,7 @@ pub fn write_catalog(index: u64, bytes: &[u8]) -> Result<()> {
     set_catalog_head(Head { index, side: Side::First })
 }
 
-/// The catalog's snapshot and the entry it stands at; None where none was written yet.
+/// Reads the catalog snapshot and its log index; None if there is no snapshot yet.
 pub fn read_catalog() -> Result<Option<(u64, Vec<u8>)>> {
     let Some(Head { index, side }) = catalog_head()? else { return Ok(None) };
     let (below, above) = side.keys();
@@ -283,5 +281,5 @@ fn for_each(space: u32, mut f: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
 }
 
 fn corrupted(error: Error) -> Error {
-    Error::new(Code::Corrupted, format!("a row of Raft's local spaces: {}", error.message))
+    Error::new(Code::Corrupted, format!("cannot decode a row of Raft's local spaces: {}", error.message))
 }

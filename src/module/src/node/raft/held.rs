@@ -1,10 +1,10 @@
-//! What is committed for global tables that are not in place on this instance.
+//! Committed writes to global tables that must wait until their table is ready on this instance.
 //!
-//! A table's space and its indexes come from the replicaset's master, by Tarantool's replication; its rows come through
-//! Raft's log. Nothing orders the two: an instance that was away hears of rows before it has their space, and a unique
-//! index that is there too early or too late would have it refuse rows that others take. So whatever such a table is to
-//! get waits here, and is written in the log's order once the table is in place. It lies in the local space of notes,
-//! in the transactions that keep the log.
+//! A table's space and indexes arrive from the replicaset's master by Tarantool's replication, but its rows arrive
+//! through the Raft log, and nothing orders the two. An instance that was down can get rows before it has their space,
+//! and a unique index that appears too early or too late would make it reject rows that others accept. So writes to
+//! such a table are deferred, and applied in log order once the table is ready. They are stored as notes, in the same
+//! transactions as the log.
 
 use crate::host::clock;
 use crate::local::notes;
@@ -14,23 +14,23 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// What the keys of the notes begin with.
+/// The key prefix of these notes.
 const PREFIX: &str = "held ";
-/// Rows of a table lie in notes of about this many bytes, and as many are written in one transaction.
+/// The approximate size of a note with rows, and of the data applied in one transaction.
 const PORTION_BYTES: usize = 512 << 10;
 
 const EMPTY_ARRAY: &[u8] = &[0x90];
 
-/// The log index of an entry, and which of its notes it is.
+/// The log index of an entry, and the number of the note within that entry.
 type Place = (u64, u32);
 
-/// What is to be done with the bytes of a note.
+/// The meaning of a note's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
     /// Changes of one entry.
     Changes = 1,
-    /// An array of rows, in the place of all that the table has.
+    /// An array of rows that replaces the table's contents.
     AllRows = 2,
     /// An array of further rows.
     MoreRows = 3,
@@ -46,10 +46,10 @@ pub struct Note {
 
 #[derive(Debug)]
 struct Waiting {
-    /// Since when nothing of this was written.
+    /// The time since which none of these writes has been applied.
     since_s: f64,
     places: BTreeSet<Place>,
-    /// Whether the table must not be read before all of this is written.
+    /// Whether the table must not be read until all these writes are applied.
     is_unreadable: bool,
 }
 
@@ -59,12 +59,12 @@ impl Default for Waiting {
     }
 }
 
-/// Which entries wait; shared with the fibers that ask whether theirs do.
+/// The index of deferred writes, shared with the fibers that check whether their own write is deferred.
 #[derive(Clone, Default)]
 pub struct Held(Rc<RefCell<BTreeMap<TableId, Waiting>>>);
 
 impl Held {
-    /// Reads the keys of the notes, in the place of what was known of them.
+    /// Rebuilds the index from the keys of the stored notes.
     pub fn read(&self) -> Result<()> {
         let mut tables: BTreeMap<TableId, Waiting> = BTreeMap::new();
         notes::for_each(PREFIX, |key, _| {
@@ -92,7 +92,7 @@ impl Held {
         self.0.borrow().contains_key(&table)
     }
 
-    /// Whether a part of an entry waits.
+    /// Whether any part of an entry is deferred.
     pub fn has_entry(&self, index: u64) -> bool {
         self.0.borrow().values().any(|waiting| waiting.places.range((index, 0)..(index + 1, 0)).next().is_some())
     }
@@ -101,7 +101,7 @@ impl Held {
         self.0.borrow().keys().copied().collect()
     }
 
-    /// The table that has waited longest without getting anything, and for how many seconds.
+    /// Returns the table that has made no progress for longest, and for how many seconds.
     pub fn oldest(&self) -> Option<(TableId, f64)> {
         let held = self.0.borrow();
         let (table, waiting) = held.iter().min_by(|(_, a), (_, b)| a.since_s.total_cmp(&b.since_s))?;
@@ -113,26 +113,26 @@ impl Held {
         self.0.borrow().iter().filter(|(_, waiting)| waiting.is_unreadable).map(|(table, _)| *table).collect()
     }
 
-    /// Keeps changes for a table, inside the caller's transaction. What they come to depends on the table's encoded
-    /// `definition`, which may be another by the time that they are written; it is empty in older formats.
+    /// Defers changes to a table, inside the caller's transaction. Their result depends on the table's encoded
+    /// `definition`, which may change before they are applied; it is empty in older formats.
     pub fn add(&self, table: TableId, index: u64, definition: &[u8], changes: &[u8]) -> Result<()> {
         let notes = definition.chunks(PORTION_BYTES).map(|bytes| (Kind::Definition, bytes));
         let notes = notes.chain([(Kind::Changes, changes)]);
         (0..).zip(notes).try_for_each(|(part, (kind, bytes))| self.write(table, (index, part), kind, bytes))
     }
 
-    /// Notes that the table is not here yet: it is not read before it is, and has all that is kept for it.
+    /// Marks the table as unreadable until it is ready and all its deferred writes are applied.
     pub fn set_unreadable(&self, table: TableId) -> Result<()> {
         notes::write(&key(table, None), &[])?;
         self.0.borrow_mut().entry(table).or_default().is_unreadable = true;
         Ok(())
     }
 
-    /// Keeps all rows of a table as of an entry, in arrays, in the place of what was kept before.
+    /// Replaces a table's deferred writes with its full contents as of an entry, given as arrays of rows.
     pub fn set_rows<'a>(&self, table: TableId, index: u64, rows: impl IntoIterator<Item = &'a [u8]>) -> Result<()> {
         self.forget(table)?;
         self.set_unreadable(table)?;
-        // The first one says that the table has no others.
+        // The first note clears the table.
         self.write(table, (index, 0), Kind::AllRows, EMPTY_ARRAY)?;
         let mut part = 0;
         for rows in rows {
@@ -143,7 +143,7 @@ impl Held {
                 while left > 0 && bytes.len() < PORTION_BYTES {
                     let mut ahead = reader;
                     let row = ahead.raw()?;
-                    // Large rows lie alone: with others they might be more than a tuple takes.
+                    // A large row gets its own note: with others it might exceed the tuple size limit.
                     if count > 0 && bytes.len() + row.len() > PORTION_BYTES {
                         break;
                     }
@@ -166,7 +166,7 @@ impl Held {
         Ok(())
     }
 
-    /// The first of what is kept for a table.
+    /// Reads the next batch of a table's deferred writes.
     pub fn portion(&self, table: TableId) -> Result<Vec<Note>> {
         let (mut notes, mut bytes_len) = (Vec::new(), 0);
         notes::for_each(&format!("{PREFIX}{table:010} "), |key, bytes| {
@@ -186,7 +186,7 @@ impl Held {
         Ok(notes)
     }
 
-    /// Deletes the notes of what is written, inside the caller's transaction.
+    /// Deletes the notes of applied writes, inside the caller's transaction.
     pub fn remove(&self, table: TableId, notes: &[Note]) -> Result<()> {
         notes.iter().try_for_each(|note| notes::delete(&key(table, Some(note.place))))?;
         let mut tables = self.0.borrow_mut();
@@ -202,7 +202,7 @@ impl Held {
         Ok(())
     }
 
-    /// Deletes what is kept for a table, inside the caller's transaction.
+    /// Discards all deferred writes of a table, inside the caller's transaction.
     pub fn forget(&self, table: TableId) -> Result<()> {
         let Some(waiting) = self.0.borrow_mut().remove(&table) else { return Ok(()) };
         let places = waiting.places.into_iter().map(Some).chain([None]);
@@ -210,7 +210,7 @@ impl Held {
     }
 }
 
-/// The key of a note. Keys are in the order of the log; the one that says that a table is unreadable comes last.
+/// Returns the key of a note. Keys sort in log order; the marker of an unreadable table comes last.
 fn key(table: TableId, place: Option<Place>) -> String {
     match place {
         Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
@@ -229,7 +229,7 @@ fn read_key(key: &str) -> Result<(TableId, Option<Place>)> {
 }
 
 fn broken(key: &str) -> Error {
-    Error::new(Code::Corrupted, format!("the note \"{key}\" can not be read"))
+    Error::new(Code::Corrupted, format!("the note \"{key}\" cannot be read"))
 }
 
 #[cfg(test)]
@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_are_in_the_order_of_the_log() {
+    fn note_keys_sort_in_log_order() {
         let places = [Some((9, 0)), Some((9, 1)), Some((10, 0)), Some((u64::MAX, u32::MAX)), None];
         let keys: Vec<String> = places.iter().map(|place| key(1024, *place)).collect();
         assert!(keys.is_sorted(), "{keys:?}");

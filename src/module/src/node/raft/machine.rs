@@ -1,8 +1,8 @@
 //! The state machine on this instance: the catalog's state in memory, and the rows of global tables in box.
 //!
-//! The state is as of `applied`, rows are as of the same entry because both are written in the transaction that also
-//! keeps the log. On disk the state is a snapshot and the log after it: `restore` replays the log on the snapshot
-//! without touching rows, which have seen those entries already.
+//! The state and the rows are both as of the entry `applied`, because they are written in the same transaction as the
+//! log. On disk the state is a snapshot plus the log after it: `restore` replays the log on the snapshot without
+//! touching the rows, which already include those entries.
 
 use crate::host::{Event, Transaction, Tuple, audit, failpoint};
 use crate::local::format;
@@ -22,12 +22,12 @@ use wire::message::{decode, encode};
 
 /// The rows of global tables, and the spaces that hold them. Nothing here yields.
 pub trait Rows {
-    /// Whether the table has its space here, and the unique indexes that the state wants it to have, no more and no
-    /// fewer: what a write comes to depends on them. Not while one is being made.
+    /// Whether the table has its space here, with exactly the unique indexes that the catalog defines, because the
+    /// result of a write depends on them. False while an index is being built.
     fn is_in_place(&self, state: &State, table: TableId) -> Result<bool>;
     /// Whether the table has its space here.
     fn is_here(&self, table: TableId) -> bool;
-    /// Applies the changes of one entry; returns what its proposer is to hear.
+    /// Applies the changes of one entry and returns the result for its proposer.
     fn write(&self, table: Arc<Table>, changes: &[u8]) -> Result<Vec<u8>>;
     /// Deletes all rows, if the table is global and has its space here.
     fn clear(&self, state: &State, table: TableId) -> Result<()>;
@@ -35,21 +35,21 @@ pub trait Rows {
     fn all(&self, state: &State) -> Result<Vec<(TableId, Vec<Tuple>)>>;
     /// Adds rows, an array of them, to a table.
     fn load(&self, state: &State, table: TableId, rows: &[u8]) -> Result<()>;
-    /// Says which tables must not be read.
+    /// Sets the tables that must not be read.
     fn set_unreadable(&self, tables: BTreeSet<TableId>);
 }
 
-/// Entries that waited for their table, by their index, with what came of each.
+/// Deferred entries that have now been applied: the log index and result of each.
 type Released = Vec<(u64, Result<Vec<u8>>)>;
 
 /// An entry that was applied.
 pub struct Applied {
     pub position: Position,
-    /// What came of the entry; None when it carries nothing of ours.
+    /// The outcome of the entry; None when it has no catalog operation.
     pub outcome: Option<Outcome>,
-    /// What a global write returned.
+    /// The result of a write to a global table.
     pub rows: Option<Result<Vec<u8>>>,
-    /// Whether the rows of a global write wait for their table: its result comes from `release` then.
+    /// Whether a global write was deferred; its result then comes from `apply_deferred`.
     pub is_held: bool,
 }
 
@@ -79,7 +79,7 @@ pub struct Machine {
     snapshot_index: u64,
     rows: Rc<dyn Rows>,
     held: Held,
-    /// The tables that `rows` was told of last.
+    /// The set last passed to `rows.set_unreadable`.
     unreadable: BTreeSet<TableId>,
     published: Rc<Published>,
     listener: Listener,
@@ -100,7 +100,7 @@ pub fn restore(log: &Log) -> Result<(State, u64)> {
 }
 
 impl Machine {
-    /// A machine that stands at the log's applied entry with this state.
+    /// Creates a machine whose `state` is as of the entry `applied`.
     pub fn new(
         state: State,
         applied: u64,
@@ -117,7 +117,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The entries whose rows wait for their tables.
+    /// Returns the deferred writes.
     pub fn held(&self) -> Held {
         self.held.clone()
     }
@@ -130,10 +130,10 @@ impl Machine {
         self.snapshot_index
     }
 
-    /// One transaction: the log's rows, and the effects of what is committed. Then the new state is published.
+    /// Persists the log and applies the committed entries in one transaction, then publishes the new state.
     ///
-    /// Errors: Tarantool's, such as `Storage` when the disk is full. Nothing was done then: the same call may be made
-    /// again.
+    /// Errors: Tarantool's, such as `Storage` when the disk is full. Nothing has changed then, so the call can be
+    /// retried.
     pub fn write(
         &mut self,
         persist: &Persist,
@@ -153,7 +153,7 @@ impl Machine {
         Ok(applied)
     }
 
-    /// Tables whose spaces never came are as those that are on their way.
+    /// Marks global tables whose spaces have not arrived as unreadable.
     fn note_missing(&self) -> Result<()> {
         let tables = self.state.schema.tables.values().filter(is_filled).map(|table| table.id);
         let transaction = Transaction::begin()?;
@@ -165,7 +165,7 @@ impl Machine {
         transaction.commit()
     }
 
-    /// Goes back to these entries after a transaction that wrote nothing.
+    /// Resets the in-memory state after a failed transaction.
     fn restore(&mut self, before: (u64, u64)) {
         self.state = State::clone(&self.published.state());
         (self.applied, self.snapshot_index) = before;
@@ -174,23 +174,23 @@ impl Machine {
 
     fn read_held(&self) {
         if let Err(error) = self.held.read() {
-            log::error!("raft: what waits for global tables: {error}");
+            log::error!("raft: cannot read the deferred writes to global tables: {error}");
         }
     }
 
-    /// Returns whether other tables are readable now.
+    /// Passes the set of unreadable tables on to `rows`. Returns whether it has changed.
     fn tell_unreadable(&mut self) -> bool {
         let unreadable = self.held.unreadable();
-        let is_news = unreadable != self.unreadable;
-        if is_news {
+        let has_changed = unreadable != self.unreadable;
+        if has_changed {
             self.rows.set_unreadable(unreadable.clone());
             self.unreadable = unreadable;
         }
-        is_news
+        has_changed
     }
 
-    /// Writes some of what waits for a table that is in place by now. Returns the entries with what came of each, or
-    /// None when there is nothing to write.
+    /// Applies a batch of deferred writes to a table that has become ready. Returns the result of each entry, or None
+    /// when there is nothing to apply.
     ///
     /// Errors: as `write`.
     pub fn release(&mut self) -> Result<Option<Released>> {
@@ -215,11 +215,11 @@ impl Machine {
             match note.kind {
                 Kind::Definition => definition.extend_from_slice(&note.bytes),
                 Kind::Changes => {
-                    let of_then = match &std::mem::take(&mut definition)[..] {
+                    let definition_at_commit = match &std::mem::take(&mut definition)[..] {
                         [] => self.definition(table)?,
                         bytes => Arc::new(decode(bytes)?),
                     };
-                    written.push((note.place.0, self.write_rows(of_then, &note.bytes)?));
+                    written.push((note.place.0, self.write_rows(definition_at_commit, &note.bytes)?));
                 }
                 Kind::AllRows => {
                     self.rows.clear(&self.state, table)?;
@@ -235,8 +235,8 @@ impl Machine {
         Ok(written)
     }
 
-    /// Writes one entry's changes to a table. What they come to is the same on every instance, refusals too. Want of
-    /// memory is not: it must not part them.
+    /// Applies one entry's changes to a table. The inner result, including rejections, is the same on every instance.
+    /// Running out of memory is not, so it is the outer error: instances must not diverge.
     fn write_rows(&self, table: Arc<Table>, changes: &[u8]) -> Result<Result<Vec<u8>>> {
         match self.rows.write(table, changes) {
             Err(error) if error.code == Code::Storage => Err(error),
@@ -274,8 +274,8 @@ impl Machine {
         Ok(applied)
     }
 
-    /// Applies what is left of the log, removes the instances that are lost, and begins another log behind that, of
-    /// which this instance is the only voter. One transaction; what is published stays as it was.
+    /// Applies the rest of the log, removes the lost instances, and starts a new log after it with this instance as the
+    /// only voter. Runs in one transaction and does not publish the new state.
     pub fn recover(
         &mut self,
         rest: &[Committed],
@@ -355,7 +355,7 @@ impl Machine {
         audit::note("change", &[("index", index.into()), ("user", by.into()), ("what", op.to_string().into())]);
     }
 
-    /// What a change of the schema means for the rows of a global table.
+    /// Applies the effects of a schema change on the rows of a global table.
     fn follow_schema(&self, change: &SchemaChange, table: TableId) -> Result<()> {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
         match change {
@@ -391,29 +391,29 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether this instance has all rows that the state says: no other instance is to begin with less.
+    /// Whether this instance has all rows of global tables. It must not send a snapshot otherwise.
     pub fn has_all_rows(&self) -> bool {
         self.held.is_empty()
             && self.state.schema.tables.values().filter(is_filled).all(|table| self.rows.is_here(table.id))
     }
 
-    /// What another instance needs to stand where this one does: the data for Raft's message, and the rows.
+    /// Takes a snapshot for another instance: the data for Raft's message, and the rows.
     pub fn snapshot(&self) -> Result<(Vec<u8>, RowsAt)> {
         failpoint::reach("snapshot.made");
         Ok((snapshot::data(&self.state)?, RowsAt::new(self.applied, self.rows.all(&self.state)?)))
     }
 
-    /// The state as others see it, and the entry that it stands at.
+    /// Returns the applied index and the published state.
     pub fn published(&self) -> (u64, Arc<State>) {
         (self.applied, self.published.state())
     }
 
-    /// The snapshot on disk stands at this entry now.
+    /// Records the log index of the snapshot on disk.
     pub fn has_snapshot_at(&mut self, index: u64) {
         self.snapshot_index = index;
     }
 
-    /// Writes the state's snapshot, so that the log before it can go; returns the entry that it stands at.
+    /// Writes a snapshot of the state, so that the log before it can be deleted. Returns its log index.
     pub fn write_snapshot(&mut self) -> Result<u64> {
         let transaction = Transaction::begin()?;
         disk::write_catalog(self.applied, &self.state.to_bytes()?)?;
@@ -425,7 +425,7 @@ impl Machine {
     }
 }
 
-/// Whether it is a global table that has rows.
+/// Whether the table is global and operable, and so has rows.
 fn is_filled(table: &&Shared<Table>) -> bool {
     table.is_global() && table.state == TableState::Operable
 }

@@ -1,9 +1,8 @@
-//! Raft's messages between instances: `picodata.peer.raft(from, address, message)`, sent without waiting for the
-//! answer.
+//! Raft messages between instances: `picodata.peer.raft(from, address, message)`, sent as one-way calls.
 //!
-//! The sender's address comes along, for an instance that has no catalog yet must be able to answer. Of a snapshot the
-//! rows of global tables come first: `(from, address, rows, entry, number, table)` for each portion. The message
-//! follows as `(from, address, message, entry, portions)`.
+//! The sender's address is included, so that an instance without a catalog can reply. For a snapshot, the rows of
+//! global tables are sent first, as `(from, address, rows, entry, number, table)` for each chunk. The message follows
+//! as `(from, address, message, entry, chunks)`.
 
 use crate::host::{Call, Deadline, fiber};
 use crate::net::protocol::SNAPSHOT_ROWS;
@@ -19,14 +18,14 @@ use std::time::Duration;
 
 pub const DOOR: &str = "picodata.peer.raft";
 
-/// A snapshot is sent again that takes longer than this, and a second for each `SNAPSHOT_BYTES_A_SECOND` bytes.
+/// The timeout for sending a snapshot: this, plus a second for each `SNAPSHOT_BYTES_PER_SECOND` bytes.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 const SNAPSHOT_BYTES_A_SECOND: usize = 1 << 20;
-/// The pause before another is made for an instance that can not take one of this size.
+/// The pause before retrying a snapshot that was too large for its receiver.
 const REFUSED_PAUSE_S: f64 = 10.0;
 
-/// Sends one message, a snapshot's with the rows that belong to it. Errors: the peer is not known or its connection is
-/// down; Raft repeats what matters.
+/// Sends one message; for a snapshot, also its rows. Errors: the peer is unknown or its connection is down. Raft
+/// resends what it needs.
 pub fn send(node: &'static Node, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<RowsAt>>) -> Result<()> {
     let address = node.address_of(to)?;
     let Some(rows) = snapshot else {
@@ -37,7 +36,7 @@ pub fn send(node: &'static Node, to: RaftId, message: Vec<u8>, snapshot: Option<
         let sent = send_snapshot(node, &address, &message, &rows).map_err(CallError::for_read);
         if let Err(error) = &sent {
             let mib = rows.bytes.div_ceil(1 << 20);
-            log::warn!("raft: the cluster's state, {mib} MiB, did not get to {address}: {error}");
+            log::warn!("raft: could not send a snapshot of {mib} MiB to {address}: {error}");
             if error.code == Code::LimitExceeded {
                 fiber::sleep(REFUSED_PAUSE_S);
             }
@@ -69,7 +68,7 @@ fn send_snapshot(node: &Node, address: &Address, message: &[u8], rows: &RowsAt) 
     let mut sent = 0;
     for Portion { table, rows: portion } in rows.portions() {
         if !node.raft.is_leader() {
-            return Err(CallError::not_sent(Error::new(Code::NoLeader, "this instance does not lead Raft any more")));
+            return Err(CallError::not_sent(Error::new(Code::NoLeader, "this instance is no longer the Raft leader")));
         }
         call(&portion, &[rows.index, sent, table.into()])?;
         sent += 1;
@@ -84,8 +83,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let from = reader.uint()?;
     let address = reader.str()?;
     let node = node::get()?;
-    // An instance that was given up, or expelled, may not know: with others like it, it could take itself for the
-    // cluster.
+    // An instance may not know that it was expelled or declared lost. Together with others like it, it could take
+    // itself for the cluster.
     if node.is_expelled(from) {
         return Ok(());
     }

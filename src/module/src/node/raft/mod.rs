@@ -1,7 +1,7 @@
 //! Raft inside Tarantool: the node of the crate `consensus` driven by one fiber, its log in local spaces.
 //!
-//! In come messages of peers and proposals of this instance; out come the catalog's state (`Published`), the rows of
-//! global tables, and messages to peers.
+//! Its inputs are peers' messages and local proposals. Its outputs are the catalog state (`PublishedCatalog`), the rows
+//! of global tables, and messages to peers.
 
 mod compaction;
 pub mod disk;

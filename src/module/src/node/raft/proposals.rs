@@ -10,12 +10,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A proposal that made it into the log, and what came of it.
+/// A committed proposal and its outcome.
 #[derive(Clone, Debug)]
 pub struct Committed {
     pub index: u64,
     pub outcome: Outcome,
-    /// What a write to a global table returned.
+    /// The result of a write to a global table.
     pub rows: Option<Result<Vec<u8>>>,
 }
 
@@ -53,9 +53,9 @@ type Reply = Rc<Slot<Committed>>;
 /// The proposals of this instance that have no outcome yet, by their index in the log.
 #[derive(Default)]
 pub struct Proposals {
-    /// Those that are not applied yet, with the term that they were made in.
+    /// Proposals that are not applied yet, with the term that they were made in.
     made: BTreeMap<u64, (u64, Reply)>,
-    /// Those that are applied, and whose rows wait for their table.
+    /// Applied proposals whose writes are deferred until their table is ready.
     held: BTreeMap<u64, (Outcome, Reply)>,
 }
 
@@ -64,8 +64,8 @@ impl Proposals {
         self.made.insert(at.index, (at.term, reply));
     }
 
-    /// Tells the proposers what came of the applied entries; a proposal whose index another leader's entry took is
-    /// lost.
+    /// Reports the outcome of applied entries to their proposers. A proposal fails if another leader's entry has taken
+    /// its index.
     pub fn applied(&mut self, applied: Vec<Applied>) {
         for Applied { position: Position { index, term }, outcome, rows, is_held } in applied {
             let Some((proposed_in, reply)) = self.made.remove(&index) else { continue };
@@ -78,27 +78,27 @@ impl Proposals {
         }
     }
 
-    /// Tells the proposer that the rows of an entry are written by now, or were refused.
+    /// Reports the result of a deferred write to its proposer.
     pub fn written(&mut self, index: u64, rows: Result<Vec<u8>>) {
         if let Some((outcome, reply)) = self.held.remove(&index) {
             reply.set(Ok(Committed { index, outcome, rows: Some(rows) }));
         }
     }
 
-    /// Tells the proposers of entries whose rows do not wait any more: their table was emptied or dropped, or all of it
-    /// came from another instance.
+    /// Fails the proposers of deferred writes that were discarded, because their table was truncated, dropped or
+    /// replaced by a snapshot.
     pub fn forget(&mut self, held: &Held) {
-        let (waiting, gone) = std::mem::take(&mut self.held).into_iter().partition(|(index, _)| held.has_entry(*index));
+        let (waiting, discarded) =
+            std::mem::take(&mut self.held).into_iter().partition(|(index, _)| held.has_entry(*index));
         self.held = waiting;
-        let gone: BTreeMap<u64, (Outcome, Reply)> = gone;
-        for (_, reply) in gone.into_values() {
-            let message =
-                "the table was changed while the write waited for it: it is not known what became of its rows";
+        let discarded: BTreeMap<u64, (Outcome, Reply)> = discarded;
+        for (_, reply) in discarded.into_values() {
+            let message = "the table was changed while the write waited for it, so the outcome of the write is unknown";
             reply.set(Err(Error::new(Code::Unknown, message)));
         }
     }
 
-    /// Tells all proposers that no outcome will be known here.
+    /// Fails all proposers with `Unknown`.
     pub fn give_up(&mut self, cause: &Error) {
         let made = std::mem::take(&mut self.made).into_values().map(|(_, reply)| reply);
         let held = std::mem::take(&mut self.held).into_values().map(|(_, reply)| reply);

@@ -1,11 +1,11 @@
-//! The fiber that drives the Raft node: the only one that touches it.
+//! The fiber that drives the Raft node. No other fiber touches the node.
 //!
-//! Others leave what they want in the inbox and wake it: messages of peers, proposals, reads. It steps the node, writes
-//! what a `Ready` says and applies what is committed in one box transaction, sends the messages before or after as
-//! the node demands, and wakes those who wait for an outcome.
+//! Other fibers put peers' messages, proposals and reads into the inbox and wake it. It steps the node, persists each
+//! `Ready` and applies committed entries in one box transaction, sends messages before or after that as the node
+//! requires, and wakes the fibers that wait for an outcome.
 //!
-//! While the disk takes no writes the node stands still, to its peers a silent one: they elect another leader, and what
-//! is asked of it here is refused. It goes on where it stood with the first write that succeeds.
+//! While disk writes fail, the node is stalled: its peers see it as silent and elect another leader, and local requests
+//! are refused. It resumes with the first successful write.
 
 use crate::bridge;
 use crate::host::{Deadline, Event, Parked, clock, failpoint, fiber};
@@ -29,30 +29,30 @@ use std::time::Duration;
 
 /// The length of a tick: with `consensus::Config::new`, elections start after 0.5 to 1 s of silence.
 const TICK_S: f64 = 0.05;
-/// After a longer pause of the whole process no more than this many ticks are made up for.
+/// The most missed ticks that are replayed after the whole process has paused.
 const TICKS_LATE_MAX: u32 = 2;
 /// The log is compacted when it holds this many bytes or entries beyond the snapshot.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 const LOG_ENTRIES_MAX: u64 = 10_000;
 /// How many entries are deleted in one transaction.
 const FORGOTTEN_AT_ONCE: u64 = 500;
-/// The pause after a compaction that the disk did not take.
+/// The pause after a compaction that failed on a disk write.
 const COMPACT_AGAIN_S: f64 = 1.0;
-/// The first format in which the catalog's snapshot may be written beside the last one.
+/// The first format in which a catalog snapshot may be written next to the current one.
 const SNAPSHOT_BESIDE: Format = Format(2);
-/// The log may be this many times as long while a snapshot is on its way.
+/// The log may grow this many times longer while a snapshot is being sent.
 const SENDING_PATIENCE: u64 = 8;
-/// No election takes as long: a cluster without a leader for this time has lost its majority.
+/// No election takes this long: a cluster without a leader for this time has lost its majority.
 const ELECTION_S_MAX: f64 = 10.0;
-/// What peers may leave in the inbox before more of it is dropped; Raft sends again.
+/// The inbox length beyond which peers' messages are dropped; Raft resends them.
 const INBOX_MAX: usize = 10_000;
-/// Entries that a log takes also when memory is short.
+/// Entries up to this size are accepted even when memory is short.
 const SMALL_ENTRY_BYTES: usize = 16 << 10;
-/// The pause before a write that the disk did not take is tried again, at first and at most. Nothing tells of space.
+/// The first and the longest pause before a failed write is retried. There is no notification of free disk space.
 const STALL_FIRST_S: f64 = 0.05;
 const STALL_MAX_S: f64 = 1.0;
 
-/// What other fibers want of the node.
+/// A request from another fiber to the Raft fiber.
 enum Input {
     Message(Vec<u8>),
     /// A message with a snapshot, and the rows that belong to it.
@@ -81,7 +81,7 @@ enum Input {
     TransferLeader(RaftId),
     LeaderGone(RaftId),
     Campaign,
-    /// The state as of an entry, for the disk.
+    /// The encoded catalog as of an entry, ready to be written as a snapshot.
     Encoded {
         index: u64,
         bytes: Result<Vec<u8>>,
@@ -93,33 +93,33 @@ enum Input {
     },
 }
 
-/// How many snapshots of the cluster's state went out and came in since the process started.
+/// The numbers of Raft snapshots sent and installed since the process started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Snapshots {
-    /// Received whole by the other side.
+    /// Counts only those that the other side received completely.
     pub sent: u64,
     pub installed: u64,
 }
 
-/// The node's surroundings, shared by its fiber and all others.
+/// The handle through which other fibers use the Raft node.
 pub struct Runtime {
     inbox: RefCell<VecDeque<Input>>,
     wakeup: Event,
     status: RefCell<Status>,
     /// Fires when the leader, the role, the members or the applied index change.
     pub changed: Event,
-    /// Since when no leader has been known.
+    /// The time since which no leader has been known.
     leaderless_s: Cell<Option<f64>>,
     applied: Cell<u64>,
     /// How many fibers wait for the outcome of a proposal.
     proposing: Cell<usize>,
-    /// Rows that are applied and wait for their tables.
+    /// Writes to global tables that wait until their tables are ready.
     held: Held,
     snapshots: Cell<Snapshots>,
     arriving: RefCell<Arriving>,
-    /// Set while the node does not go on, for ever or until the disk takes writes: the reason, for all requests.
+    /// The error for all requests while the node is stopped, permanently or until disk writes succeed again.
     stopped: RefCell<Option<Error>>,
-    /// When the fiber last came around.
+    /// The time when the fiber last began a loop iteration.
     turned_s: Cell<f64>,
 }
 
@@ -160,7 +160,7 @@ impl Runtime {
         Ok(runtime)
     }
 
-    /// How the node stood after its last step.
+    /// Returns the node's status after its last step.
     pub fn status(&self) -> Status {
         self.status.borrow().clone()
     }
@@ -173,13 +173,13 @@ impl Runtime {
         self.status.borrow().leader
     }
 
-    /// Until when it makes sense to wait for a leader.
+    /// Returns the time after which it is pointless to wait for a leader.
     pub fn leader_by(&self) -> Deadline {
         let leaderless_s = self.leaderless_s.get().map_or(0.0, |since_s| clock::now_s() - since_s);
         Deadline::after(Duration::from_secs_f64((ELECTION_S_MAX - leaderless_s).max(0.0)))
     }
 
-    /// The last entry whose effects are in this instance's state.
+    /// The index of the last entry that is applied on this instance.
     pub fn applied(&self) -> u64 {
         self.applied.get()
     }
@@ -188,21 +188,21 @@ impl Runtime {
         self.snapshots.get()
     }
 
-    /// A message of a peer arrived.
+    /// Queues a message from a peer.
     pub fn step(&self, message: Vec<u8>) {
         if self.inbox.borrow().len() < INBOX_MAX && self.stopped.borrow().is_none() {
             self.push(Input::Message(message));
         }
     }
 
-    /// Takes rows of a snapshot that `sender` sends, the portion with this number.
+    /// Stores chunk `number` of the rows of a snapshot from `sender`.
     ///
-    /// Errors: `NotReady` when one before it is missing.
+    /// Errors: `NotReady` when an earlier chunk is missing.
     pub fn take_rows(&self, sender: RaftId, index: u64, number: usize, rows: Portion<'static>) -> Result<()> {
         self.arriving.borrow_mut().take((sender, index), number, rows, clock::now_s())
     }
 
-    /// Takes the message of a snapshot whose rows came before it, in this many portions.
+    /// Queues the message of a snapshot whose rows arrived before it, in `portions` chunks.
     ///
     /// Errors: `NotReady` when some are missing.
     pub fn step_snapshot(&self, sender: RaftId, message: Vec<u8>, index: u64, portions: usize) -> Result<()> {
@@ -214,9 +214,9 @@ impl Runtime {
 
     /// Appends an entry to the log, if this node leads, and waits until it is applied here.
     ///
-    /// Errors: `NoLeader` when it does not lead or lost the entry to another leader, `Storage` when its disk takes no
-    /// writes: nothing happened. `LimitExceeded` for an entry that no instance's log takes, and `Storage` for a large
-    /// one while memory is short here. `Unknown` when the deadline passed first.
+    /// Errors: `NoLeader` when it does not lead or lost the entry to another leader, and `Storage` when its disk writes
+    /// fail; nothing has happened then. `LimitExceeded` for an entry that is too large for the log, and `Storage` for a
+    /// large one while memory is short here. `Unknown` when the deadline passed first.
     pub fn propose(&self, entry: Vec<u8>, deadline: Deadline) -> Result<Committed> {
         self.check_running()?;
         check_size(entry.len())?;
@@ -232,7 +232,7 @@ impl Runtime {
         outcome
     }
 
-    /// Whether fibers wait for the outcome of what was proposed here.
+    /// Whether any fiber is waiting for the outcome of a local proposal.
     pub fn is_proposing(&self) -> bool {
         self.proposing.get() > 0
     }
@@ -247,7 +247,7 @@ impl Runtime {
 
     /// Waits until this instance has applied everything that was committed before the call.
     ///
-    /// Errors: `NoLeader` when no majority answers in time; `Storage` when this instance's disk takes no writes.
+    /// Errors: `NoLeader` when no majority responds in time; `Storage` when this instance's disk writes fail.
     pub fn catch_up(&self, deadline: Deadline) -> Result<()> {
         self.check_running()?;
         let reply = Slot::new()?;
@@ -268,8 +268,7 @@ impl Runtime {
         true
     }
 
-    /// Waits until the rows of a global write, the entry with this index, are here too. Returns whether they were in
-    /// time.
+    /// Waits until the global write at `index` is applied and its rows are written here. Returns false on timeout.
     pub fn wait_written(&self, index: u64, deadline: Deadline) -> bool {
         while self.applied.get() < index || self.held.has_entry(index) {
             if self.changed.wait(deadline) != Parked::Woken {
@@ -279,7 +278,7 @@ impl Runtime {
         true
     }
 
-    /// Lets what waits for spaces go on, as they have changed.
+    /// Retries the deferred writes, because spaces have changed.
     pub fn storage_changed(&self) {
         if !self.held.is_empty() {
             self.wakeup.notify_all();
@@ -300,20 +299,20 @@ impl Runtime {
         self.push(Input::TransferLeader(to));
     }
 
-    /// Notes that the leader's process has ended.
+    /// Reports that the leader's process has exited.
     pub fn leader_is_gone(&self, raft_id: RaftId) {
         self.push(Input::LeaderGone(raft_id));
     }
 
-    /// Stands for election without waiting for the silence to last.
+    /// Starts an election without waiting for the election timeout.
     pub fn campaign(&self) {
         self.push(Input::Campaign);
     }
 
-    /// Has this instance begin another log without the instances that are lost, in a term that none of the others has
-    /// seen. The node does not go on then: the process has to restart.
+    /// Starts a new log without the lost instances, in a term that no other instance has seen. The node stops
+    /// afterwards, and the process must restart.
     ///
-    /// Errors: what the catalog refuses, and the disk; nothing has changed then.
+    /// Errors: the catalog's rejections and disk errors; nothing has changed then.
     pub fn recover(&self, lost: BTreeSet<InstanceName>, term: u64, deadline: Deadline) -> Result<()> {
         self.check_running()?;
         let reply = Slot::new()?;
@@ -326,12 +325,12 @@ impl Runtime {
         self.wakeup.notify_all();
     }
 
-    /// Errors: why the node does not go on.
+    /// Errors: the reason why the node is stopped.
     pub fn check_running(&self) -> Result<()> {
         self.stopped.borrow().as_ref().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// For how many seconds the fiber has been at one thing; it comes around with every tick.
+    /// Seconds since the fiber last began a loop iteration, which it normally does on every tick.
     pub fn stands_still_s(&self) -> f64 {
         clock::now_s() - self.turned_s.get()
     }
@@ -341,7 +340,7 @@ impl Runtime {
         self.held.has(table)
     }
 
-    /// The table that has waited longest for what is applied, and for how many seconds.
+    /// Returns the table whose deferred writes have waited longest, and for how many seconds.
     pub fn oldest_held(&self) -> Option<(TableId, f64)> {
         self.held.oldest()
     }
@@ -352,7 +351,7 @@ impl Runtime {
                 Code::Unknown,
                 "it is not known whether the change was made: no majority confirmed it in time",
             )
-            .with_hint("look at the state of the cluster before trying again"))
+            .with_hint("check the state of the cluster before trying again"))
         })
     }
 
@@ -362,8 +361,8 @@ impl Runtime {
     }
 }
 
-/// Whether the log takes an entry of this size. What can not be written would stop this instance, and all others that
-/// it was sent to.
+/// Checks that an entry of this size fits in the log. An entry that cannot be written would stop this instance and all
+/// that receive it.
 ///
 /// Errors: `LimitExceeded`.
 pub fn check_size(bytes: usize) -> Result<()> {
@@ -371,7 +370,7 @@ pub fn check_size(bytes: usize) -> Result<()> {
         return Ok(());
     }
     let max_kib = disk::ENTRY_BYTES_MAX >> 10;
-    let message = format!("a change of {bytes} bytes is more than one entry of the cluster's log takes, {max_kib} KiB");
+    let message = format!("a change of {bytes} bytes exceeds the size limit of a Raft log entry, {max_kib} KiB");
     let hint = "write fewer or shorter rows of a global table at once, or make the table sharded";
     Err(Error::new(Code::LimitExceeded, message).with_hint(hint))
 }
@@ -385,18 +384,18 @@ struct Driver {
     proposals: Proposals,
     reads: BTreeMap<u64, Rc<Slot<u64>>>,
     next_read: u64,
-    /// The entry that the catalog's snapshot on disk stands at.
+    /// The log index of the catalog snapshot on disk.
     snapshot_index: u64,
-    /// Whether a worker thread encodes the next one.
+    /// Whether a worker thread is encoding the next snapshot.
     is_encoding: bool,
     compaction: Option<Compaction>,
-    /// Not before this time.
+    /// The earliest time of the next compaction.
     compacts_at_s: f64,
-    /// Whether a follower waits for the state of the cluster.
+    /// Whether a follower is waiting for a snapshot.
     is_snapshot_due: bool,
     /// The rows of the snapshot that the node has for followers.
     offered: Option<Rc<RowsAt>>,
-    /// The rows of snapshots that the node was given in this turn, by their entries.
+    /// The rows of the snapshots that were passed to the node in this turn, by log index.
     arrived: BTreeMap<u64, Vec<Portion<'static>>>,
 }
 
@@ -414,7 +413,7 @@ impl Driver {
         self.refuse(&error);
     }
 
-    /// Tells all fibers that wait, or will ask, that the node does not go on, and does not lead.
+    /// Marks the node as stopped and leaderless, and fails all waiting and future requests with `error`.
     fn refuse(&mut self, error: &Error) {
         *self.runtime.stopped.borrow_mut() = Some(error.clone());
         self.proposals.give_up(error);
@@ -517,16 +516,16 @@ impl Driver {
             Input::SnapshotSent { to, ok: false } => self.node.snapshot_failed(to)?,
             Input::TransferLeader(to) => {
                 if let Err(error) = self.node.transfer_leader(to) {
-                    log::warn!("raft: leadership stays: {error}");
+                    log::warn!("raft: cannot transfer leadership: {error}");
                 }
             }
             Input::LeaderGone(raft_id) => {
-                log::info!("raft: the leader {raft_id} has ended");
+                log::info!("raft: the leader {raft_id} has exited");
                 self.node.leader_is_gone(raft_id)?;
             }
             Input::Encoded { index, bytes } => {
                 self.is_encoding = false;
-                // Another instance's snapshot may have come since.
+                // A snapshot from another instance may have been installed meanwhile.
                 if index > self.snapshot_index {
                     match bytes.and_then(|bytes| Compaction::new(index, bytes)) {
                         Ok(compaction) => self.compaction = Some(compaction),
@@ -541,13 +540,13 @@ impl Driver {
                 if is_done {
                     return Err(Error::new(
                         Code::NotReady,
-                        "the instance restarts as the first of those that are left",
+                        "the instance is restarting as the only voter of the recovered cluster",
                     ));
                 }
             }
             Input::Campaign => {
                 if let Err(error) = self.node.campaign() {
-                    log::info!("raft: no election: {error}");
+                    log::info!("raft: cannot start an election: {error}");
                 }
             }
         }
@@ -568,7 +567,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Reads whose time is over would have the leader asked for ever.
+    /// Drops the reads whose callers have timed out; they would otherwise be sent to the leader forever.
     fn forget_reads(&mut self) {
         let node = &mut self.node;
         self.reads.retain(|read, reply| {
@@ -580,7 +579,7 @@ impl Driver {
         });
     }
 
-    /// Takes all of this log for committed, and begins another behind it.
+    /// Treats the whole log as committed, and starts a new log after it.
     fn recover(&mut self, lost: BTreeSet<InstanceName>, term: u64) -> Result<()> {
         let status = self.node.status();
         let rest = self.node.rest();
@@ -588,7 +587,7 @@ impl Driver {
         self.machine.recover(&rest, position, lost, status.raft_id)
     }
 
-    /// Does what the node wants done, in the order that it demands.
+    /// Processes a `Ready`, in the order that Raft requires.
     fn handle(&mut self, mut ready: Ready) -> Result<()> {
         self.send(std::mem::take(&mut ready.messages));
         if let Some((leader, role, term)) = ready.leadership {
@@ -600,13 +599,13 @@ impl Driver {
         self.send(ready.messages_after);
         if let Some(snapshot) = &ready.snapshot {
             self.snapshot_index = snapshot.position.index;
-            // What it was to write is gone.
+            // The snapshot that was being written is obsolete.
             self.compaction = None;
             let Snapshots { sent, installed } = self.runtime.snapshots();
             self.runtime.snapshots.set(Snapshots { sent, installed: installed + 1 });
         }
         self.runtime.applied.set(self.machine.applied());
-        // A fiber that is answered may look at what was confirmed.
+        // Publish first: a fiber that gets its outcome may read the status.
         self.publish();
         self.proposals.applied(applied);
         self.proposals.forget(&self.runtime.held);
@@ -619,7 +618,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Gives a follower the state of the cluster, once all of it is here.
+    /// Gives the node a snapshot for a follower, once all rows are here.
     fn provide_snapshot(&mut self) -> Result<()> {
         if !self.is_snapshot_due || !self.machine.has_all_rows() {
             return Ok(());
@@ -632,7 +631,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Writes and applies what a `Ready` says, at once or when the disk takes it.
+    /// Persists and applies a `Ready`, retrying until the disk accepts it.
     fn write(&mut self, ready: &Ready) -> Result<Vec<Applied>> {
         let snapshot = ready.snapshot.as_ref();
         let snapshot = snapshot.map(|snapshot| Contents::read(snapshot, self.arrived.remove(&snapshot.position.index)));
@@ -643,7 +642,7 @@ impl Driver {
                 Err(error) if error.code == Code::Storage && !fiber::is_cancelled() => self.stall(&error),
                 result => {
                     if self.runtime.stopped.take().is_some() {
-                        log::info!("raft: the disk takes writes again");
+                        log::info!("raft: disk writes succeed again");
                         self.publish();
                     }
                     return result;
@@ -654,13 +653,13 @@ impl Driver {
         }
     }
 
-    /// The disk does not take what has to be written.
+    /// Stops the node until disk writes succeed again.
     fn stall(&mut self, cause: &Error) {
         if self.runtime.stopped.borrow().is_none() {
-            log::error!("raft: stands still until the disk takes writes: {cause}");
+            log::error!("raft: stalled until disk writes succeed: {cause}");
         }
-        let message = format!("this instance can not write the cluster's log: {}", cause.message);
-        let hint = "it goes on by itself when there is room again on the disk of its data_dir, and in memtx_memory";
+        let message = format!("this instance cannot write the cluster's log: {}", cause.message);
+        let hint = "it resumes automatically when there is free space on the disk of its data_dir, and in memtx_memory";
         self.refuse(&Error::new(Code::Storage, message).with_hint(hint));
     }
 
@@ -671,7 +670,7 @@ impl Driver {
         }
     }
 
-    /// Writes what had to wait for the spaces of global tables.
+    /// Applies the deferred writes of global tables that have become ready.
     fn release(&mut self) -> Result<()> {
         loop {
             match self.machine.release() {
@@ -702,7 +701,7 @@ impl Driver {
         }
     }
 
-    /// Bounds the log: writes the catalog's snapshot, then forgets the entries before it. A slice of that in each turn.
+    /// Compacts the log, one step in each turn: writes a catalog snapshot, then deletes the entries before it.
     fn compact(&mut self) -> Result<()> {
         if let Some(compaction) = &mut self.compaction {
             match compaction.go_on() {
@@ -720,7 +719,7 @@ impl Driver {
             return Ok(());
         }
         if !format::is_marked(SNAPSHOT_BESIDE) {
-            // Older builds look for it where it is.
+            // Older builds look for the snapshot in the first slot only.
             match self.machine.write_snapshot() {
                 Ok(index) => self.snapshot_index = index,
                 Err(error) => self.give_compaction_up(error)?,
@@ -733,11 +732,11 @@ impl Driver {
     fn is_compaction_due(&self) -> bool {
         let status = self.runtime.status.borrow();
         let entries = status.applied.saturating_sub(self.snapshot_index);
-        // A follower that is sent the state of the cluster needs the entries after it, or has to be sent another.
+        // A follower that is receiving a snapshot needs the entries after it, or it would need another snapshot.
         let is_sending = status.followers.iter().any(|follower| follower.state == FollowerState::Snapshot);
-        let patience = if is_sending { SENDING_PATIENCE } else { 1 };
-        let is_long = entries >= LOG_ENTRIES_MAX * patience;
-        let is_due = is_long || (status.log_bytes >= LOG_BYTES_MAX * patience && entries > LOG_ENTRIES_MAX / 100);
+        let factor = if is_sending { SENDING_PATIENCE } else { 1 };
+        let is_long = entries >= LOG_ENTRIES_MAX * factor;
+        let is_due = is_long || (status.log_bytes >= LOG_BYTES_MAX * factor && entries > LOG_ENTRIES_MAX / 100);
         is_due && clock::now_s() >= self.compacts_at_s
     }
 
@@ -751,7 +750,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Has a worker thread encode the state as it is now.
+    /// Encodes the current state on a worker thread.
     fn encode_state(&mut self) -> Result<()> {
         let (index, state) = self.machine.published();
         let runtime = Rc::clone(&self.runtime);
@@ -763,7 +762,7 @@ impl Driver {
         .map(drop)
     }
 
-    /// Forgets some of the entries that the snapshot has. Returns whether there were any.
+    /// Deletes a batch of the entries that the snapshot covers. Returns whether there were any.
     fn forget_entries(&mut self) -> Result<bool> {
         let first = self.node.status().first_index;
         if first > self.snapshot_index {
@@ -775,9 +774,9 @@ impl Driver {
     }
 }
 
-/// The leader counts on entries that this instance has acknowledged and lost, or has lost some that were committed
-/// here. The instance keeps its rows, and takes part in Raft under another number. What keeps it from that is tried
-/// again with the leader's next message.
+/// Restarts without the Raft log. Called when this instance has lost entries that it acknowledged, or the leader has
+/// lost entries that were committed here. The instance keeps its rows and rejoins Raft under a new id. A failure is
+/// retried on the leader's next message.
 fn begin_without_log() {
     let Ok(node) = node::get() else { return };
     let state = node.state();
@@ -789,6 +788,6 @@ fn begin_without_log() {
     }
     log::warn!("instance {} restarts without its Raft log, under another Raft id", node.me.name);
     if let Err(error) = restart::start_without_log(node.me.raft_id, others) {
-        log::error!("this instance can not restart: {error}");
+        log::error!("this instance cannot restart: {error}");
     }
 }

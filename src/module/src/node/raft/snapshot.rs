@@ -1,6 +1,5 @@
-//! The state of the cluster, for a follower that lacks entries of the log. Raft's message holds the catalog's state;
-//! the rows of global tables travel before it, in portions, so that neither side keeps others waiting while it copies
-//! them.
+//! Raft snapshots, for a follower that lacks entries of the log. Raft's message holds the catalog state. The rows of
+//! global tables are sent before it, in chunks, so that copying them blocks neither side for long.
 
 use crate::host::Tuple;
 use crate::local::format;
@@ -10,12 +9,12 @@ use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_uint};
 use model::{Code, Error, RaftId, Result, TableId};
 use std::borrow::Cow;
 
-/// A portion has about this many bytes; a larger row is one alone.
+/// The approximate size of a chunk; a larger row is sent alone.
 const PORTION_BYTES: usize = 512 << 10;
-/// What has arrived is forgotten when nothing more has come for this long: the sender is gone, or has given up.
+/// Received chunks are dropped when no more arrive for this long: the sender has died or given up.
 const PATIENCE_S: f64 = 30.0;
 
-/// Rows of a table: an array of them.
+/// An array of rows of one table.
 pub struct Portion<'a> {
     pub table: TableId,
     pub rows: Cow<'a, [u8]>,
@@ -53,7 +52,7 @@ impl RowsAt {
         })
     }
 
-    /// `data` with all rows in it, for instances of versions that do not take portions.
+    /// Returns `data` with all rows inlined, for older versions that do not accept chunks.
     pub fn in_one(&self, data: &[u8]) -> Result<Vec<u8>> {
         let mut rows = Vec::with_capacity(self.bytes + 64);
         write_array_len(&mut rows, self.tables.len());
@@ -77,7 +76,7 @@ fn write_rows(tuples: &[Tuple], out: &mut Vec<u8>) {
     tuples.iter().for_each(|tuple| tuple.copy_to(out));
 }
 
-/// What Raft's message carries: the state, and no rows.
+/// Encodes the payload of Raft's snapshot message: the state, without rows.
 pub fn data(state: &State) -> Result<Vec<u8>> {
     let mut data = Vec::new();
     write_array_len(&mut data, 2);
@@ -86,7 +85,7 @@ pub fn data(state: &State) -> Result<Vec<u8>> {
     Ok(data)
 }
 
-/// All of a snapshot, as it is installed.
+/// A complete snapshot, ready to be installed.
 pub struct Contents<'a> {
     pub index: u64,
     pub state: State,
@@ -94,19 +93,18 @@ pub struct Contents<'a> {
 }
 
 impl<'a> Contents<'a> {
-    /// `portions` is what came before the message, if anything did.
+    /// Decodes a snapshot. `portions` has the rows that arrived before the message, if any.
     ///
     /// Errors: `Corrupted`.
     pub fn read(snapshot: &'a Snapshot, portions: Option<Vec<Portion<'a>>>) -> Result<Self> {
-        let broken =
-            |e: Error| Error::new(Code::Corrupted, format!("a snapshot of the cluster's state: {}", e.message));
+        let broken = |e: Error| Error::new(Code::Corrupted, format!("invalid Raft snapshot: {}", e.message));
         let mut reader = Reader::new(&snapshot.data);
         reader.array_len().map_err(broken)?;
         let state = State::from_bytes(reader.bin().map_err(broken)?, format::reads())?;
         let portions = match portions {
             _ if !reader.take_nil() => reader.bin().and_then(split).map_err(broken)?,
             Some(portions) => portions,
-            None => return Err(broken(Error::internal("its rows did not come"))),
+            None => return Err(broken(Error::internal("its rows did not arrive"))),
         };
         Ok(Self { index: snapshot.position.index, state, portions })
     }
@@ -130,22 +128,22 @@ fn split(rows: &[u8]) -> Result<Vec<Portion<'_>>> {
 }
 
 pub fn read_table(reader: &mut Reader<'_>) -> Result<TableId> {
-    TableId::try_from(reader.uint()?).map_err(|_| Error::internal("a table has a huge id"))
+    TableId::try_from(reader.uint()?).map_err(|_| Error::internal("table id is out of range"))
 }
 
-/// Portions of a snapshot that is on its way here.
+/// The chunks received so far of an incoming snapshot.
 #[derive(Default)]
 pub struct Arriving {
-    /// Which instance sends the snapshot, and the entry that it is of.
+    /// The sender and the log index of the snapshot.
     source: (RaftId, u64),
     portions: Vec<Portion<'static>>,
     heard_s: f64,
 }
 
 impl Arriving {
-    /// Takes the portion with this number, from 0.
+    /// Adds the chunk with this number, counted from 0.
     ///
-    /// Errors: `NotReady` when one before it is missing.
+    /// Errors: `NotReady` when an earlier chunk is missing.
     pub fn take(&mut self, source: (RaftId, u64), number: usize, portion: Portion<'static>, now_s: f64) -> Result<()> {
         if number == 0 {
             *self = Self { source, ..Self::default() };
@@ -156,12 +154,12 @@ impl Arriving {
         Ok(())
     }
 
-    /// All portions, of which there are to be `count`.
+    /// Returns all chunks, checking that there are `count` of them.
     ///
     /// Errors: `NotReady`.
     pub fn finish(&mut self, source: (RaftId, u64), count: usize) -> Result<Vec<Portion<'static>>> {
         if count == 0 {
-            // What has arrived is of another snapshot.
+            // Any received chunks belong to another snapshot.
             *self = Self::default();
         } else {
             self.check(source, count)?;
@@ -172,7 +170,10 @@ impl Arriving {
     fn check(&self, source: (RaftId, u64), count: usize) -> Result<()> {
         match (self.source, self.portions.len()) == (source, count) {
             true => Ok(()),
-            false => Err(Error::new(Code::NotReady, "a snapshot has arrived in part: the rest of it came too late")),
+            false => Err(Error::new(
+                Code::NotReady,
+                "the snapshot is incomplete: some of its rows are missing or arrived too late",
+            )),
         }
     }
 
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_whole_or_refused() {
+    fn an_incomplete_snapshot_is_refused() {
         let mut arriving = Arriving::default();
         arriving.take((1, 7), 0, portion(5), 0.0).unwrap();
         arriving.take((1, 7), 1, portion(6), 0.0).unwrap();
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_in_one_are_read() {
+    fn inlined_rows_from_older_versions_are_decoded() {
         let rows = [0x92, 0x92, 5, 0x92, 0x91, 1, 0x91, 2, 0x92, 6, 0x90];
         let portions = split(&rows).unwrap();
         let found: Vec<(TableId, &[u8])> = portions.iter().map(|portion| (portion.table, &*portion.rows)).collect();

@@ -1,10 +1,10 @@
-//! Where Raft's messages go: from a peer's number to its address, over the connections that everything else uses too.
+//! The interface for sending Raft messages to a peer by its Raft id, over the connections that all other requests use.
 
 use super::snapshot::RowsAt;
 use model::RaftId;
 use std::rc::Rc;
 
-/// Sends without waiting and without promise: Raft repeats what matters.
+/// Sends without waiting and without a delivery guarantee: Raft resends what it needs.
 pub trait Transport {
     /// A snapshot comes with the rows that belong to it.
     fn send(&self, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<RowsAt>>);

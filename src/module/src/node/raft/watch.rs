@@ -1,16 +1,16 @@
-//! Notices the end of the leader's process at once, where its silence would tell in half a second.
+//! Detects the exit of the leader's process at once, instead of after the election timeout of half a second.
 //!
-//! A process that ends closes its connections, and its machine refuses new ones. A network that fails does neither.
+//! An exiting process closes its connections, and its machine refuses new ones. A network failure does neither.
 //!
-//! Without a leader no governor connects to the voters, and a learner sends them nothing. So each instance connects by
-//! itself then: a voter that has lost its data folder learns that its cluster exists.
+//! Without a leader, no governor connects to the voters, and learners send them nothing. So each instance then connects
+//! to them itself, and a voter that has lost its data folder learns that its cluster exists.
 
 use crate::host::{Deadline, fiber};
 use crate::net::{LinkEvent, Socket};
 use crate::node::Node;
 use model::{RaftId, Result};
 
-/// How often, and with what pauses, its machine is asked whether any process listens.
+/// The number of probes of the leader's address, the pause between them, and the timeout of each.
 const PROBES: usize = 5;
 const PAUSE_S: f64 = 0.01;
 const PROBE_MS: u64 = 200;
@@ -22,7 +22,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         if matches!(event, LinkEvent::Down) && closed_leader(node, address).is_some() {
             let address = address.to_owned();
             if let Err(error) = fiber::spawn("pico_watch", move || look(node, &address)) {
-                log::warn!("raft: no fiber looks after the leader: {error}");
+                log::warn!("raft: cannot start the fiber that probes the leader: {error}");
             }
         }
     });
@@ -45,7 +45,7 @@ fn connect_to_voters(node: &Node) {
     addresses.filter_map(|address| node.pool.peer(&address.to_string()).ok()).for_each(|peer| peer.retry_now());
 }
 
-/// A clause for the log.
+/// Describes the leader for a log line.
 pub fn describe_leader(leader: Option<RaftId>) -> String {
     let Some(raft_id) = leader else { return "no leader is known".into() };
     let state = crate::node::get().ok().map(Node::state);
@@ -55,7 +55,7 @@ pub fn describe_leader(leader: Option<RaftId>) -> String {
     }
 }
 
-/// The leader, when this is its address, where it has closed its connection.
+/// Returns the leader's Raft id if this is its address and it has closed its connection.
 fn closed_leader(node: &Node, address: &str) -> Option<RaftId> {
     let leader = node.raft.leader().filter(|leader| *leader != node.me.raft_id)?;
     let is_same = node.address_of(leader).is_ok_and(|at| at.to_string() == address);
@@ -66,7 +66,7 @@ fn look(node: &Node, address: &str) {
     for _ in 0..PROBES {
         let Some(leader) = closed_leader(node, address).filter(|_| !fiber::is_cancelled()) else { return };
         if Socket::is_refused(address, Deadline::after_ms(PROBE_MS)) {
-            // This one, whichever instance leads by now.
+            // Report the probed leader, even if another instance leads by now.
             return node.raft.leader_is_gone(leader);
         }
         fiber::sleep(PAUSE_S);

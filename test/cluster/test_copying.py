@@ -302,7 +302,7 @@ def test_a_member_with_damaged_storage_copies_its_master(workshop, suffix):
     damage(replica.folder, suffix)
     replica.start()
     cluster.wait_whole().wait_in_sync()
-    assert "can not read this instance's storage" in replica.log()
+    assert "cannot read this instance's storage" in replica.log()
     check_vinyl_tables(cluster, replica)
 
 

@@ -215,7 +215,7 @@ def test_an_instance_whose_copy_fails_tries_again(workshop):
     wait_until(lambda: rest.replicaset(name)["master"] == rest.name, "a third master")
     wait_until(lambda: rest.in_sync(name) == {rest.name, old.name}, "the old master in sync", 60)
     assert old.eval("return box.space.t:count()")[0] == ROWS - 1
-    assert "is tried again" in old.log()
+    assert "failed and will be retried" in old.log()
 
 
 def expel_the_leader(cluster):

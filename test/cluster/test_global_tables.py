@@ -167,7 +167,7 @@ def test_status_reports_an_instance_that_lags_behind_the_raft_log(workshop, tmp_
 
 
 def test_a_global_table_cannot_use_vinyl(trio):
-    with pytest.raises(tarantool.error.DatabaseError, match="can not be on vinyl"):
+    with pytest.raises(tarantool.error.DatabaseError, match="cannot be on vinyl"):
         trio[0].sql("CREATE TABLE g (id INT PRIMARY KEY) USING vinyl DISTRIBUTED GLOBALLY")
     assert trio[0].status()["leader"]
 

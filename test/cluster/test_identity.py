@@ -132,7 +132,7 @@ def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(workshop)
     other = cluster.add(listen=dead.address, peers=[asked.address]).start()
     wait_until(lambda: asked.state_of(other) == "Online", "the newcomer")
     message = refusal("TIMEOUT", asked.call, "crud.get", "t", key, {"timeout": 0.5})
-    assert "another instance than the one in the catalog" in message or "has no master" in message
+    assert "is not the one in the catalog" in message or "has no master" in message
     assert asked.state_of(dead) == "Offline"
 
 

@@ -106,7 +106,7 @@ def test_a_procedure_returns_rows_or_json(bank):
         ("picodata.crud.select('accounts', {{'=', 'bank', b}})", "cannot be called within"),
         ("picodata.crud.insert('rates', {'b', 1})", "is global"),
         ("picodata.atomic(function() end)", "within picodata.atomic"),
-        ("picodata.atomic(5)", "takes one argument"),
+        ("picodata.atomic(5)", "expected one argument"),
         ("picodata.crud.insert('slow', {1})", "is on vinyl"),
         ("picodata.set_setting('sql_timeout_s', 1)", "cannot be called within"),
     ],
@@ -197,7 +197,7 @@ def test_a_procedure_that_never_yields_is_interrupted(bank):
     for body in ("while true do end", "while true do pcall(function() while true do end end) end"):
         procedure(bank, body)
         code, message = error(bank[0], "CALL t()")[:2]
-        assert (code, "let nobody else run" in message) == (LIMIT_EXCEEDED, True), message
+        assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
     # A procedure that yields may run longer.
     procedure(bank, "for _ = 1, 30 do for _ = 1, 1e5 do end require('fiber').sleep(0.005) end return 1")
     assert bank[0].sql("CALL t()") == [["1"]]

@@ -211,9 +211,7 @@ def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
     lost = {"lost": [master.name]}
     plan = asked.call("recover", lost)
     assert plan["behind"] == [name] and plan["gone"] == []
-    assert (
-        "may lose its last acknowledged writes" in plan["summary"] and "Changes of the catalog" not in plan["summary"]
-    )
+    assert "may lose its last acknowledged writes" in plan["summary"] and "Catalog changes" not in plan["summary"]
     assert refused(asked, "recover", {**lost, "confirm": "yes"})[0] == CONFLICT
     assert refused(asked, "recover", {"lost": [replica.name]})[0] == ARGUMENT, "it answers"
     asked.call("recover", {**lost, "confirm": plan["confirm"]})

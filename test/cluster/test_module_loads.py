@@ -77,4 +77,4 @@ def test_help_lists_every_start_option(tmp_path):
 def test_scan_prefetching_is_enabled_on_the_supported_tarantool(workshop):
     instance = workshop.cluster(1).start()[0]
     assert "is online" in instance.log()
-    assert "scans do not look ahead" not in instance.log()
+    assert "scans do not prefetch" not in instance.log()

@@ -123,7 +123,7 @@ def test_procedures_that_ignore_errors_are_interrupted(workshop):
         called = pool.submit(Client(db).sql, "CALL endless(1)")
         wait_until(lambda: "the loop begins" in db.log(), "the procedure")
         begin_stop(db)
-        assert "interrupted, as the instance is stopping" in str(called.exception())
+        assert "interrupted because the instance is stopping" in str(called.exception())
     assert db.exit_code() == 0
 
 
@@ -150,7 +150,7 @@ def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
     wait_until(lambda: key in notes(master, "m"), "the compute")
     logged = len(master.log())
     begin_stop(master)
-    wait_until(lambda: "is the master in place of this instance" in master.log()[logged:], "the handover")
+    wait_until(lambda: "has taken over as master" in master.log()[logged:], "the handover")
     db.sql("INSERT INTO gate VALUES (?)", key)
     assert (ended(db, task)["result"], master.exit_code()) == (True, 0)
     restart_stopped(cluster)

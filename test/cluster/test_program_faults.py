@@ -143,7 +143,7 @@ def test_a_role_that_hangs_in_c_causes_a_failover_and_its_process_exits(workshop
     name, master, replica, db = workshop.pairs().pick()
     deploy(db, "r", "function role.functions.hang() return ('a'):rep(30000):find('.-.-.-b') end")
     refusal("UNKNOWN", db.call, "role.call", "r.hang", [], {"on": master.name})
-    assert master.exit_code() == 70 and "hangs where it can not be interrupted" in master.log()
+    assert master.exit_code() == 70 and "hangs where it cannot be interrupted" in master.log()
     assert db.replicaset(name)["master"] == replica.name
 
 

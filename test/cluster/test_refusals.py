@@ -107,7 +107,7 @@ def test_a_port_in_use_is_refused(workshop):
     # First with an empty data folder, then with data.
     for _ in range(2):
         with socket.create_server((instance.host, instance.port)):
-            refused(instance, CONFIG, instance.address, "in use", "another listen")
+            refused(instance, CONFIG, instance.address, "in use", "set listen to another")
         instance.log_path.unlink()
         instance.start()
         wait_until(lambda: instance.sql("SELECT 1") == [[1]], "the instance to serve")
@@ -170,7 +170,7 @@ def test_an_unwritable_data_folder_is_refused(workshop, folder):
 
 def test_a_data_folder_in_use_by_another_process_is_refused(one, workshop):
     second = workshop.instance(cluster="test", data_dir=one[0].config["data_dir"], peers=one.peers)
-    refused(second, CONFIG, "another process runs on this folder", "data_dir of its own")
+    refused(second, CONFIG, "another process is using this folder", "data_dir of its own")
     assert_serves(one)
 
 
@@ -241,7 +241,7 @@ def test_a_peer_that_is_a_plain_tarantool_is_refused(workshop, tmp_path):
     process = subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         assert process.stdout.readline() == b"serves\n"
-        refused(workshop.instance(peers=[plain]), ACCESS_DENIED, plain, "none of its instances")
+        refused(workshop.instance(peers=[plain]), ACCESS_DENIED, plain, "belongs to this cluster")
     finally:
         process.kill()
         process.wait()
@@ -259,8 +259,8 @@ def test_a_starting_instance_reports_what_it_waits_for(workshop):
     on_terminal = workshop.instance(peers=[silent])
     logging = workshop.instance(name="i2", peers=[silent], log=str(log))
     on_terminal.start(), logging.start()
-    wait_until(lambda: f"{silent} can not be reached" in on_terminal.log(), "a line on the terminal")
-    wait_until(lambda: log.exists() and f"{silent} can not be reached" in log.read_text(), "a line in the log")
+    wait_until(lambda: f"{silent} cannot be reached" in on_terminal.log(), "a line on the terminal")
+    wait_until(lambda: log.exists() and f"{silent} cannot be reached" in log.read_text(), "a line in the log")
     with pytest.raises(DatabaseError) as refused:
         on_terminal.status()
     assert refused.value.args[0] == NOT_READY and silent in refused.value.args[1]

@@ -347,7 +347,7 @@ def test_a_deeply_nested_manifest_is_refused(db, text):
 
 def test_a_deeply_nested_result_is_an_error(db):
     body = "local value = {} for _ = 1, 1e5 do value = {value} end return value"
-    assert "can not be packed" in refusal("PROCEDURE", evaluate, db, body)
+    assert "cannot be encoded" in refusal("PROCEDURE", evaluate, db, body)
 
 
 def test_methods_of_a_task_can_be_called_with_a_colon(db):

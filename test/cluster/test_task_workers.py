@@ -62,7 +62,7 @@ def test_compute_runs_where_the_role_is_placed_and_apply_at_the_key(db, key):
 
 def test_compute_that_takes_too_long_is_interrupted(db):
     hangs = "while true do pcall(fiber.sleep, 100) end"
-    assert "time ran out" in run(db, "w.lua", None, hangs, timeout=0.1, attempts=1)["error"]
+    assert "timed out waiting" in run(db, "w.lua", None, hangs, timeout=0.1, attempts=1)["error"]
     lost = run(db, "w.lua", None, hangs, timeout=0.1, semantics="at_most_once")
     assert (lost["state"], lost["worker"], lost["attempt"]) == ("lost", "i4", 1)
 

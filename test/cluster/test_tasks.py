@@ -95,7 +95,7 @@ FAILING_HANDLERS = {
     "pcall(box.commit)": "compute",
     "pcall(box.rollback)": "compute",
     "while true do end": "lua_busy_max_ms",
-    "return print": "can not be packed",
+    "return print": "cannot be encoded",
     "return ('x'):rep(600000)": "512",
     "for _ = 1, 2000 do tx.submit{task = 'w.echo'} end": "follow-ups at most",
 }

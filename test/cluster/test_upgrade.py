@@ -187,7 +187,7 @@ def test_column_type_changes_need_all_instances_upgraded(workshop):
         instance.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
     instance.sql("INSERT INTO c VALUES (1, 2)")
     instance.sql("DROP TABLE a, b")
-    with pytest.raises(tarantool.error.DatabaseError, match="upgraded; not yet: i1"):
+    with pytest.raises(tarantool.error.DatabaseError, match="not upgraded yet: i1"):
         instance.sql("ALTER TABLE c ALTER v TYPE TEXT")
     instance.stop()
     instance.env = {}

@@ -34,7 +34,7 @@ def test_a_procedure_has_its_own_globals(db):
     assert db.sql("CALL other()") == [['["nil","function"]']]
     assert Client(db).sql("SELECT 1") == [[1]]
     procedure(db, "leaving", "os.exit(0)")
-    assert "a procedure does not end its instance" in refusal("PROCEDURE", db.sql, "CALL leaving()")
+    assert "a procedure cannot stop its instance" in refusal("PROCEDURE", db.sql, "CALL leaving()")
 
 
 def test_a_fiber_of_a_procedure_is_interrupted(db):

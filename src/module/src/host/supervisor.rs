@@ -371,7 +371,7 @@ fn watch(tx: libc::pthread_t) {
 }
 
 /// Runs inside the handler of the watchdog's signal, on the tx thread.
-pub(super) fn on_signal() {
+pub(crate) fn on_signal() {
     MEMORY_BYTES.store(script::memory_bytes(), Relaxed);
     SIGNALLED.store(fiber::id(), Relaxed);
     arm();

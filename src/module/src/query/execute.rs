@@ -1,5 +1,5 @@
 //! Handles IPROTO's native SQL request, the `execute` of connectors. Tarantool 2.11 and later allow overriding its
-//! handler (`answer_sql` in `host/setup.lua`). This module translates the request and response bodies to and from
+//! handler (`override_execute` in `host/setup.lua`). This module translates the request and response bodies to and from
 //! `picodata.sql`.
 
 use crate::host::door;

@@ -125,8 +125,8 @@ pub fn register(name: &'static str, handler: Handler) {
 
 /// Like `register`, with a check of the caller's privileges.
 pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admission>) {
-    DOORS.with_borrow_mut(|doors| {
-        let door = doors.entry(name).or_insert_with(|| {
+    DOORS.with_borrow_mut(|endpoints| {
+        let endpoint = endpoints.entry(name).or_insert_with(|| {
             let is_for_peers = name.starts_with(PEERS);
             Box::leak(Box::new(Door {
                 enter: enter_from_iproto,
@@ -137,22 +137,22 @@ pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admissi
                 work: Cell::new(admits.map(|_| Work::Client)),
             }))
         });
-        door.handler.set(handler);
+        endpoint.handler.set(handler);
     });
 }
 
 /// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `Work::Client`.
 pub fn set_work(name: &str, work: Work) {
-    find(name).inspect(|door| door.work.set(Some(work)));
+    find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
 }
 
 pub fn find(name: &str) -> Option<&'static Door> {
-    DOORS.with_borrow(|doors| doors.get(name).copied())
+    DOORS.with_borrow(|endpoints| endpoints.get(name).copied())
 }
 
 /// The names of all registered functions, sorted.
 pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<&'static str> = DOORS.with_borrow(|doors| doors.keys().copied().collect());
+    let mut names: Vec<&'static str> = DOORS.with_borrow(|endpoints| endpoints.keys().copied().collect());
     names.sort_unstable();
     names
 }
@@ -178,8 +178,8 @@ pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *
     let _ = guard::contain(|| {
         // SAFETY: guaranteed by the caller.
         let name = unsafe { std::slice::from_raw_parts(name, len) };
-        if let Some(door) = std::str::from_utf8(name).ok().and_then(find) {
-            found = door;
+        if let Some(endpoint) = std::str::from_utf8(name).ok().and_then(find) {
+            found = endpoint;
         }
         Ok(())
     });
@@ -187,37 +187,37 @@ pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *
 }
 
 unsafe extern "C" fn enter_from_iproto(
-    door: *const Door,
+    endpoint: *const Door,
     ctx: *mut BoxFunctionCtx,
     args: *const c_char,
     args_end: *const c_char,
 ) -> c_int {
     guard::guard(|| {
         // SAFETY: an `Endpoint` is never freed; Tarantool passes the two ends of one byte string.
-        let (door, args) = unsafe {
+        let (endpoint, args) = unsafe {
             let len = args_end.offset_from_unsigned(args);
-            (&*door, std::slice::from_raw_parts(args.cast::<u8>(), len))
+            (&*endpoint, std::slice::from_raw_parts(args.cast::<u8>(), len))
         };
         // SAFETY: the context of the call that has just begun.
         unsafe { super::reply::unwrap(ctx) };
-        if let Some(admits) = PEER_ADMISSION.get().filter(|_| door.is_for_peers) {
-            admits(door.name)?;
+        if let Some(admits) = PEER_ADMISSION.get().filter(|_| endpoint.is_for_peers) {
+            admits(endpoint.name)?;
         }
-        let arrived = if door.is_for_peers { parts::take(args)? } else { Arrived::All };
+        let arrived = if endpoint.is_for_peers { parts::take(args)? } else { Arrived::All };
         let args = match &arrived {
             Arrived::All => args,
             Arrived::Part => &[],
             Arrived::Last(whole) => whole,
         };
         // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
-        let needs_authorization = door.admits.is_some() && session::is_of_cluster(session::user());
+        let needs_authorization = endpoint.admits.is_some() && session::is_of_cluster(session::user());
         let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
         let args = if needs_authorization { &kept } else { args };
-        let mut call = Call { args, name: door.name, replied: false, sink: Sink::Iproto(ctx) };
+        let mut call = Call { args, name: endpoint.name, replied: false, sink: Sink::Iproto(ctx) };
         if matches!(arrived, Arrived::Part) {
             return call.reply(&[NIL]);
         }
-        door.enter(door.handler.get(), &mut call)?;
+        endpoint.enter(endpoint.handler.get(), &mut call)?;
         if call.replied { Ok(()) } else { call.reply(&[NIL]) }
     })
 }

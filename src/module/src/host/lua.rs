@@ -146,8 +146,8 @@ pub unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
                 return Err(Error::new(Code::Argument, "core.call takes a name and the arguments as MessagePack"));
             };
             let name = std::str::from_utf8(name).map_err(|_| Error::new(Code::Argument, "the name is not UTF-8"))?;
-            let door = door::find(name).ok_or_else(|| door::not_open(name))?;
-            supervisor::giving_way_after_waits(|| door.run(args))
+            let endpoint = door::find(name).ok_or_else(|| door::not_open(name))?;
+            supervisor::giving_way_after_waits(|| endpoint.run(args))
         })
     }
 }

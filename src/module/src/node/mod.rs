@@ -197,12 +197,12 @@ impl Node {
     }
 
     /// Like `invoke`, but returns the result.
-    pub fn request(&self, name: &InstanceName, door: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
+    pub fn request(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
-            let door = door::find(door).ok_or_else(|| door::not_open(door))?;
-            return door.run(args);
+            let endpoint = door::find(rpc).ok_or_else(|| door::not_open(rpc))?;
+            return endpoint.run(args);
         }
-        self.peer(name)?.call(door, args, Priority::Normal, deadline).map_err(CallError::for_read)
+        self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::for_read)
     }
 
     /// Waits until this instance has applied everything that was committed before the call.

@@ -135,7 +135,7 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         let instances = state.topology.instances.values().filter(|instance| (all.includes)(instance));
         instances.map(|instance| instance.name.clone()).collect()
     };
-    let (door, here) = (all.door, all.here);
+    let (rpc, here) = (all.door, all.here);
     let (mut behind, mut next_warning) = (included(), Deadline::after_ms(QUIET_MS));
     loop {
         let tasks: Vec<Task<Option<(InstanceName, Error)>>> = behind
@@ -146,7 +146,7 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
                     let result = if name == node.me.name {
                         here(node, index, round)
                     } else {
-                        ask_at(node, &name, door, index, round)
+                        ask_at(node, &name, rpc, index, round)
                     };
                     result.err().map(|error| (name, error))
                 };
@@ -178,13 +178,13 @@ pub fn ask(node: &Node, name: &InstanceName, index: u64, deadline: Deadline) -> 
     if *name == node.me.name { Ok(()) } else { ask_at(node, name, CATCH_UP_DOOR, index, deadline) }
 }
 
-fn ask_at(node: &Node, name: &InstanceName, door: &str, index: u64, deadline: Deadline) -> Result<()> {
+fn ask_at(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadline: Deadline) -> Result<()> {
     let recipient = Recipient::from(node.state().topology.instance(name)?);
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
     write_uint(&mut args, index);
     write_double(&mut args, deadline.left_s() * WAITED_SHARE);
-    node.call(&recipient, door, &args, deadline).map(drop).map_err(CallError::for_read)
+    node.call(&recipient, rpc, &args, deadline).map(drop).map_err(CallError::for_read)
 }
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.

@@ -15,12 +15,18 @@ REFUSALS = {"UNSUPPORTED", "NO_SUCH_FUNCTION"}
 SECTION = re.compile(r"# ((?:[A-Z]{1,2}\d{3}(?:-\d\d)?)|PG-\w+) (.+)")
 HEAD = """# Conformance
 
-What of SQL:2016 and of PostgreSQL's dialect there is, by the standard's feature ids (those that begin with PG are not
-of the standard). Made by `make conformance` from the statements in `test/sql`, each of which runs on clusters of one,
-two and three replicasets, with the point path and without it, on real processes, and on PostgreSQL where its dialect
-has the statement too. *Statements* counts them, *alike* those that PostgreSQL answers the same.
+This page lists the supported features of SQL:2016 by the standard's feature ids. Ids that begin with `PG-` are
+extensions from PostgreSQL's dialect.
 
-| id | feature | state | statements | alike |
+`make conformance` generates the page from the statements in `test/sql`. Each statement runs on clusters of one, two and
+three replicasets, with and without the point path, and on real processes. Most also run on PostgreSQL; files and
+statements that are specific to picodata do not.
+
+- **State** is `partly` if picodata refuses some of the feature's statements, and `yes` otherwise.
+- **Statements** is the number of test statements, not counting the unsupported ones.
+- **Same in PostgreSQL** is the number that also run on PostgreSQL, with the same result.
+
+| id | feature | state | statements | same in PostgreSQL |
 |---|---|---|---|---|
 """
 
@@ -55,7 +61,7 @@ def page():
         count = len(ours) - len(gaps)
         alike = sum(r.line in shared for r in ours)
         text += f"| {name} | {title} | {state} | {count} | {alike} |\n"
-    text += "\n## What is refused\n\nEach with an error that says so:\n\n"
+    text += "\n## Unsupported statements\n\nEach of these is refused with an explicit error:\n\n"
     return text + "".join(f"- {name}: `{' '.join(sql.split())}`\n" for name, sql in refused)
 
 

@@ -1,6 +1,6 @@
-//! Result batches -> MessagePack rows, as users see them: the rules of `model::Value::write_shown`.
+//! Encodes result batches as MessagePack rows, in the form that users see (the rules of `model::Value::write_shown`).
 //!
-//! Rows are written one after the other, but what a column's type means is decided once a batch.
+//! Rows are written one by one, but the writer for each column is chosen once per batch.
 
 use crate::engine::QueryOutput;
 use crate::engine::errors::translate;
@@ -23,9 +23,9 @@ use model::msgpack::{
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Value};
 
-/// All rows of a result as one MessagePack array of arrays.
+/// Encodes all rows of a result as one MessagePack array of arrays.
 ///
-/// Errors: `Internal` when a column's type has no form that users see.
+/// Errors: `Internal` when a column's type has no output format.
 pub fn rows_to_msgpack(output: &QueryOutput) -> Result<Vec<u8>> {
     let rows = output.row_count();
     let mut out = Vec::with_capacity(rows * output.columns.len() * 8 + 16);
@@ -51,7 +51,7 @@ pub fn write_batch(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-/// Brings types of which users see one form into one type: all texts, all binaries, all fractions of a second.
+/// Casts a column to the one Arrow type that is used to output its kind: strings, binaries, times and so on.
 fn shown_form(array: &ArrayRef) -> Result<ArrayRef> {
     let to = match array.data_type() {
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Dictionary(..) => DataType::Utf8View,
@@ -70,7 +70,7 @@ fn shown_form(array: &ArrayRef) -> Result<ArrayRef> {
     }
     let options = CastOptions { safe: false, ..CastOptions::default() };
     cast_with_options(array, &to, &options)
-        .map_err(|error| Error::new(Code::ValueOutOfRange, format!("a result does not fit: {error}")))
+        .map_err(|error| Error::new(Code::ValueOutOfRange, format!("a result value is out of range: {error}")))
 }
 
 type Writer<'a> = Box<dyn Fn(usize, &mut Vec<u8>) + 'a>;
@@ -116,7 +116,7 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
         DataType::Interval(_) => primitive::<IntervalMonthDayNanoType>(array, |by, out| {
             write_str(out, &interval_text(by));
         }),
-        // Fields with names of their own are printed with them.
+        // A struct with named fields is printed with the names, by the arm below.
         DataType::Struct(fields) if fields.iter().all(|field| is_numbered(field.name())) => {
             let rows = to_text(array).map_err(translate)?.as_string_view().clone();
             Box::new(move |row, out| write_str(out, rows.value(row)))
@@ -125,7 +125,7 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
     })
 }
 
-/// Whether the engine has named a field of a row by its place: `c0`, or `1`.
+/// Whether a struct field has a positional name that DataFusion generated: `c0`, or `1`.
 fn is_numbered(name: &str) -> bool {
     name.strip_prefix('c').unwrap_or(name).parse::<u32>().is_ok()
 }
@@ -162,7 +162,7 @@ fn texts<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {
     Box::new(move |row, out| write_str(out, array.value(row)))
 }
 
-/// A list in a result: an array, or NULL where its items have no form of their own.
+/// Writes a list as an array, or as NULL if its items have no output format.
 fn write_list(items: &ArrayRef, field: &Field, out: &mut Vec<u8>) {
     let mut inner = Vec::new();
     let written = shown_form(items).and_then(|items| {
@@ -179,10 +179,10 @@ fn write_list(items: &ArrayRef, field: &Field, out: &mut Vec<u8>) {
     }
 }
 
-/// Maps and the like: as the engine prints them.
+/// Returns a writer that uses Arrow's text format, for maps and other types without an output format.
 fn printed(array: &ArrayRef) -> Result<Writer<'_>> {
     const OPTIONS: &FormatOptions<'static> = &FormatOptions::new();
     let formatter = ArrayFormatter::try_new(array.as_ref(), OPTIONS)
-        .map_err(|error| Error::new(Code::Unsupported, format!("a result can not be shown: {error}")))?;
+        .map_err(|error| Error::new(Code::Unsupported, format!("cannot format a result value: {error}")))?;
     Ok(Box::new(move |row, out| write_str(out, &formatter.value(row).to_string())))
 }

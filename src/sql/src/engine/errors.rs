@@ -1,4 +1,4 @@
-//! Errors of the query engine as errors of ours: a stable code, one sentence, and the nearest name.
+//! Translates DataFusion's errors into picodata's: a stable code, a one-sentence message and, if possible, a hint.
 
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
@@ -6,12 +6,12 @@ use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use model::{Code, Error};
 
-/// Carries an error of ours through the engine.
+/// Wraps a picodata error so that it can pass through DataFusion.
 pub fn wrap(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// Turns any error of the engine into one of ours. One of ours that went through it comes out as it was.
+/// Converts a DataFusion error into a picodata error. An error made by `wrap` is returned unchanged.
 pub fn translate(error: DataFusionError) -> Error {
     if let Some(ours) = find_ours(&error) {
         return ours.clone();
@@ -27,19 +27,17 @@ pub fn translate(error: DataFusionError) -> Error {
         },
         DataFusionError::ArrowError(error, _) => arrow(error),
         DataFusionError::SchemaError(error, _) => schema(error),
-        DataFusionError::ResourcesExhausted(message) => Error::new(
-            Code::LimitExceeded,
-            format!("the query needs more memory than it may use: {}", first_line(message)),
-        )
-        .with_hint("ask for fewer rows or columns, or raise the limit on a query's memory"),
-        DataFusionError::NotImplemented(message) if message.contains("support Literal types") => Error::new(
-            Code::Unsupported,
-            "an argument of a window function that is not the same for all rows is not supported",
-        ),
+        DataFusionError::ResourcesExhausted(message) => {
+            Error::new(Code::LimitExceeded, format!("the query exceeds its memory limit: {}", first_line(message)))
+                .with_hint("select fewer rows or columns, or raise the limit on a query's memory")
+        }
+        DataFusionError::NotImplemented(message) if message.contains("support Literal types") => {
+            Error::new(Code::Unsupported, "this argument of a window function must be a constant")
+        }
         DataFusionError::NotImplemented(message)
             if message.contains("undecorrelated") || message.contains("OuterReferenceColumn") =>
         {
-            out_of_reach("a subquery that reads another table's columns can not be read in this part of the query")
+            out_of_reach("a correlated subquery is not supported in this part of the query")
         }
         DataFusionError::NotImplemented(message)
             if message.starts_with("Unsupported LIMIT") || message.starts_with("Unsupported OFFSET") =>
@@ -52,25 +50,24 @@ pub fn translate(error: DataFusionError) -> Error {
         DataFusionError::Internal(message) if message.starts_with("Failed to coerce") => plan(message),
         DataFusionError::Internal(message) if message.starts_with("Cannot run range queries") => Error::new(
             Code::Unsupported,
-            "a window whose frame goes by values can not be ordered by a value of this type, such as an INTERVAL or a TIME",
+            "a window with a RANGE frame cannot be ordered by a value of this type, such as an INTERVAL or a TIME",
         )
         .with_hint("order by a number, a date or a timestamp, or give the frame in ROWS"),
-        DataFusionError::Internal(message) if message.starts_with("Unexpected empty work table") => Error::new(
-            Code::Unsupported,
-            "a recursive query that reads itself in a subquery which stands for a value is not supported",
-        )
-        .with_hint("join what it reads"),
+        DataFusionError::Internal(message) if message.starts_with("Unexpected empty work table") => {
+            Error::new(Code::Unsupported, "a recursive reference inside a scalar subquery is not supported")
+                .with_hint("use a join instead of the subquery")
+        }
         DataFusionError::Internal(message) => Error::internal(format!("the query engine: {}", first_line(message))),
         other => match other.strip_backtrace() {
             text if text.contains("regex parse error") => {
-                Error::new(Code::InvalidStatement, "a regular expression, or its flags, can not be read")
+                Error::new(Code::InvalidStatement, "invalid regular expression or flags")
             }
             text => Error::internal(format!("the query engine: {}", first_line(&text))),
         },
     }
 }
 
-/// Looks for an error of ours at any depth of wrapping.
+/// Finds a picodata error at any depth of wrapping.
 fn find_ours(error: &DataFusionError) -> Option<&Error> {
     let mut source: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = source {
@@ -118,23 +115,23 @@ fn arrow(error: &ArrowError) -> Error {
 
 fn schema(error: &SchemaError) -> Error {
     match error {
-        // A copy of an outer column, under a name that no user wrote.
+        // A copy of an outer column, with a generated name that would mean nothing to the user.
         SchemaError::FieldNotFound { field, .. } if field.name.starts_with("__key_") => {
-            Error::new(Code::Unsupported, "a column of a query outside can not be read in this part of a subquery")
+            Error::new(Code::Unsupported, "a column of an outer query cannot be referenced in this part of a subquery")
         }
-        // All names were found before the query was planned.
+        // All names were resolved before planning, so the column exists.
         SchemaError::FieldNotFound { field, .. } => {
-            out_of_reach(format!("column \"{}\" can not be read in this part of the query", field.name))
+            out_of_reach(format!("column \"{}\" cannot be referenced in this part of the query", field.name))
         }
         SchemaError::AmbiguousReference { field } => {
-            Error::new(Code::InvalidStatement, format!("column \"{}\" could be of several tables", field.name))
-                .with_hint("write the table's name before it")
+            Error::new(Code::InvalidStatement, format!("column \"{}\" is ambiguous", field.name))
+                .with_hint("qualify it with the table name")
         }
         other => Error::new(Code::InvalidStatement, first_line(&other.to_string())),
     }
 }
 
-/// A subquery reads an outer column that its place in the plan does not have.
+/// Returns the error for a subquery that references an outer column which is not available at its plan node.
 fn out_of_reach(message: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, message)
         .with_hint("in a grouped query a subquery reads only the columns of GROUP BY; otherwise write it as a join")
@@ -151,7 +148,7 @@ fn plan(message: &str) -> Error {
         };
     }
     let message = first_line(message);
-    // An error of a function of ours, within a message of the engine.
+    // An error of one of our functions, embedded in a DataFusion message.
     let ours = message.split_once("External error: ").and_then(|(_, rest)| rest.split_once(" of these types"));
     if let Some((ours, _)) = ours {
         return Error::new(Code::WrongType, format!("{ours} of these types"));
@@ -163,7 +160,7 @@ fn plan(message: &str) -> Error {
     }
     if message.starts_with("Cannot automatically convert") && message.ends_with("to Null") {
         let error =
-            Error::new(Code::WrongType, "a column that is a bare NULL has no type, and can not take other values");
+            Error::new(Code::WrongType, "a column that is a bare NULL has no type, and cannot take other values");
         return error.with_hint("in the first term of WITH RECURSIVE, write CAST(NULL AS type)");
     }
     if message.contains("No value found for placeholder") {
@@ -185,10 +182,10 @@ fn execution(message: &str) -> Error {
 }
 
 pub fn no_value() -> Error {
-    Error::new(Code::Argument, "the query has a parameter that no value was given for")
+    Error::new(Code::Argument, "no value was given for a parameter of the query")
 }
 
-/// Messages of the engine may go on with a trace or a whole plan.
+/// Returns the first line of a DataFusion message, which may continue with a backtrace or a whole plan.
 fn first_line(message: &str) -> String {
     const CHARS_MAX: usize = 400;
     let line = message.lines().next().unwrap_or_default().trim();

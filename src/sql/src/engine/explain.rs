@@ -1,4 +1,4 @@
-//! Plans as text: what runs at the router, and below each gather what runs at the storages.
+//! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
 use crate::engine::plan::hiding::HidingExec;
 use crate::engine::run::gather::{GatherExec, Run};
@@ -11,12 +11,12 @@ use generics::Tree;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// EXPLAIN: one line a node, two spaces a level.
+/// Formats a plan for EXPLAIN: one line per node, indented by two spaces per level.
 pub fn plan_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     lines(&DisplayableExecutionPlan::new(&**plan).indent(false).to_string())
 }
 
-/// EXPLAIN ANALYZE: the plan with what its nodes took here, then what each replicaset did.
+/// Formats a plan for EXPLAIN ANALYZE: the local nodes with their metrics, then the work of each replicaset.
 pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let mut out = lines(&DisplayableExecutionPlan::with_metrics(&**plan).indent(false).to_string());
     let mut gathers = 0;
@@ -31,8 +31,8 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     out
 }
 
-/// EXPLAIN of a plan that may hold values which its user may not read: the nodes without their expressions, and without
-/// the buckets and replicasets that these chose.
+/// Formats a plan that may contain values which the user may not read. Shows only the node names, without expressions
+/// and without the buckets and replicasets that the expressions selected.
 pub fn outline(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let (mut text, mut left) = (String::new(), vec![(0, plan)]);
     while let Some((depth, node)) = left.pop() {
@@ -46,7 +46,7 @@ pub fn outline(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     out
 }
 
-/// The first line of EXPLAIN ANALYZE.
+/// Returns the first line of EXPLAIN ANALYZE.
 pub fn total_line(rows: usize, elapsed: Duration) -> String {
     format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))
 }
@@ -66,7 +66,7 @@ fn show_time(micros: u64) -> String {
     format!("{}.{:03} ms", micros / 1000, micros % 1000)
 }
 
-/// The lines of a plan, without the nodes that only pass rows on.
+/// Splits a formatted plan into lines, leaving out the nodes that only pass rows through.
 fn lines(text: &str) -> Vec<String> {
     const HIDDEN: [&str; 4] = ["CooperativeExec", HidingExec::NAME, PortionsExec::NAME, TapExec::NAME];
     let mut hidden: Vec<usize> = Vec::new();
@@ -79,7 +79,7 @@ fn lines(text: &str) -> Vec<String> {
             continue;
         }
         let line = match line.trim_start().starts_with("HashJoinExec") {
-            // What has a join look at whether its query is over.
+            // This filter is only the join's cancellation check.
             true => line.replacen(", filter=true", "", 1),
             false => line.to_owned(),
         };

@@ -1,12 +1,12 @@
-//! The query engine half of the `sql` crate: from a query to rows, wherever they are stored.
+//! The query engine: plans a query, runs it across the cluster and returns its rows.
 //!
-//! In: a query's syntax tree without placeholders (or with parameters for them), limits, a `Cluster`. Out: Arrow batches
-//! with the names and types that users see, or an error of ours. DataFusion plans and computes; ours are the tables it
-//! sees and how their stored tuples become columns (`run`), what a plan has to mean (`plan`), where each part of it runs (`place`)
-//! and how rows come together (`run` again).
+//! The input is a syntax tree with its parameters, limits and a `Cluster`. The output is Arrow batches with the column
+//! names and types that users see. DataFusion plans and computes. This module adds name resolution (`resolve`,
+//! `rewrite`), PostgreSQL's semantics (`plan`, `functions`), the choice of where each part of a plan runs
+//! (`distribution`), and table scans and the exchange of rows between instances (`run`).
 //!
-//! Everything here needs a deep stack and takes its time: it runs on threads, never on a fiber. The module has its own;
-//! those of `runtime` are for tests and the example.
+//! This code needs a deep stack and can run for long, so it runs on worker threads, never on a fiber. The `module`
+//! crate has its own threads; `runtime` creates those of tests and the example.
 
 pub mod encode;
 pub mod errors;
@@ -24,7 +24,7 @@ pub mod types;
 #[cfg(test)]
 mod tests;
 
-/// Scalar functions, aggregates, window functions.
+/// Returns the names of the scalar, aggregate and window functions, in this order.
 #[cfg(test)]
 pub fn function_names() -> [Vec<String>; 3] {
     Session::new().function_names().map(|names| names.into_iter().cloned().collect())
@@ -61,26 +61,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-/// What reads the bytes of storages and other instances, for tests that give it anything.
+/// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.
 #[cfg(feature = "testing")]
 pub mod decoders {
     pub use crate::engine::run::decode::Decoder;
     pub use crate::engine::run::frames::{Encoder, Frame, FrameDecoder, Request, error_frame, ship, unship};
 }
 
-/// The stack of a thread: planning needs a megabyte and more.
+/// The stack size of a query thread. Planning needs more than a megabyte.
 pub const STACK_BYTES: usize = 8 << 20;
 
-/// The bytes that the values of subqueries that run first may have together: they become parts of the plan.
+/// The limit on the total size of a query's scalar subquery results, which become literals of the plan.
 const SUBQUERY_BYTES_MAX: usize = 64 << 20;
 
-/// Plans and runs queries and fragments. One an instance; share it behind an `Arc`.
+/// Plans and runs queries and fragments. There is one per instance, shared behind an `Arc`.
 pub struct Engine {
     session: Session,
     pool: Arc<dyn MemoryPool>,
 }
 
-/// What a query may use.
+/// The resource limits of one query.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub rows_max: usize,
@@ -92,21 +92,21 @@ pub struct Limits {
 #[derive(Clone, Debug)]
 pub struct QueryInput {
     pub query: Query,
-    /// Values for `$1` and so on, when they are still in the query.
+    /// Values for the placeholders (`$1` and so on) that are still in the query.
     pub params: Vec<Value>,
     pub limits: Limits,
-    /// Ends the query, in the middle of a step, too.
+    /// Cancels the query, even in the middle of a poll.
     pub stop: Stop,
 }
 
-/// Rows, and how users see them.
+/// The rows of a result, with the column names and types that users see.
 #[derive(Clone, Debug)]
 pub struct QueryOutput {
     /// Names and types of the columns.
     pub columns: Vec<(String, String)>,
     pub schema: SchemaRef,
     pub batches: Vec<RecordBatch>,
-    /// The memory of the batches; None for rows from elsewhere.
+    /// The memory reservation of the batches; None if the engine did not produce them.
     _held: Option<Arc<MemoryReservation>>,
 }
 
@@ -116,7 +116,7 @@ impl QueryOutput {
     }
 }
 
-/// Makes threads to run queries on, for tests and the example.
+/// Creates a thread pool for queries, for tests and the example.
 ///
 /// Errors: `Storage` when the system has no threads left.
 pub fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
@@ -126,31 +126,31 @@ pub fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
         .thread_stack_size(STACK_BYTES)
         .enable_time()
         .build()
-        .map_err(|error| Error::new(Code::Storage, format!("no threads for queries: {error}")))
+        .map_err(|error| Error::new(Code::Storage, format!("cannot start query threads: {error}")))
 }
 
-/// Collected rows and their memory.
+/// Collected rows and their memory reservation.
 struct Rows {
     batches: Vec<RecordBatch>,
     held: MemoryReservation,
 }
 
-/// A query on its way: what all steps need.
+/// The state of a running query, shared by all its steps.
 struct Running {
     site: Arc<Site>,
     limits: Limits,
-    /// Every table of the query, of its subqueries too.
+    /// All tables of the query, including those of subqueries.
     tables: Vec<TableId>,
-    /// The snapshots that the query's parts share; made when it turns out to have several.
+    /// The read views that the query's parts share; created once the query turns out to have several parts.
     shared: OnceLock<Arc<SharedMoments>>,
-    /// The memory of rows that are parts of the query's plan.
+    /// The memory reservations of materialized rows that are embedded in the plan.
     held: Vec<MemoryReservation>,
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
 }
 
 impl Running {
-    /// Whether the plan may hold a value of a table that the user reads only through a view or a function.
+    /// Whether the plan may contain a value from a table that the user can read only through a view or a function.
     fn has_hidden_values(&self) -> bool {
         if !self.has_subquery_values.load(Ordering::Relaxed) || self.site.cluster.is_admin() {
             return false;
@@ -162,12 +162,12 @@ impl Running {
         needs.len() < self.tables.len() || schema.judge(&needs).is_err()
     }
 
-    /// From now on all parts of the query see one snapshot of each replicaset.
+    /// Makes all later parts of the query use one read view on each replicaset.
     fn share_moments(&self) {
         self.shared.get_or_init(|| Arc::new(SharedMoments::new(self.site.cluster.clone(), self.tables.clone())));
     }
 
-    /// Where a plan of the query runs: here, in a snapshot.
+    /// Returns the context in which a plan of this query runs on this instance, with its read view.
     fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<Site> {
         if moments::parts(plan) > 1 {
             self.share_moments();
@@ -184,13 +184,13 @@ impl Drop for Running {
 }
 
 impl Engine {
-    /// `memory_bytes_max` bounds all queries of this instance together.
+    /// `memory_bytes_max` limits the memory of all queries of this instance together.
     pub fn new(memory_bytes_max: usize) -> Self {
         counted::follow_tasks();
         Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)) }
     }
 
-    /// What all queries hold now.
+    /// Returns the memory that all queries currently reserve.
     pub fn memory_bytes(&self) -> usize {
         self.pool.reserved()
     }
@@ -205,14 +205,14 @@ impl Engine {
         guarded(limits.deadline, query).await
     }
 
-    /// Resolves the names of a query in place, and gives the columns of its result.
+    /// Resolves the names of a query in place, and returns the columns of its result.
     ///
     /// Errors: see `resolve`.
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
         self.session.resolve(schema, query)
     }
 
-    /// Whether a function, by its name in lower case, is computed over many rows.
+    /// Whether the function with this lower-case name is an aggregate.
     pub fn is_aggregate(&self, name: &str) -> bool {
         self.session.is_aggregate(name)
     }
@@ -230,7 +230,7 @@ impl Engine {
         guarded(limits.deadline, explain).await
     }
 
-    /// Runs a query and describes what it took, by stage and replicaset.
+    /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
     pub async fn explain_analyze(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<Vec<String>> {
         let (limits, began) = (input.limits, Instant::now());
         let analyze = async {
@@ -246,7 +246,7 @@ impl Engine {
         guarded(limits.deadline, analyze).await
     }
 
-    /// Runs a fragment at its storage. Everything that goes wrong, now or later, is a frame.
+    /// Starts a fragment on its storage. Errors during execution are returned as frames of the stream.
     pub async fn run_fragment(&self, cluster: Arc<dyn Cluster>, request: Vec<u8>, stop: Stop) -> Result<FrameStream> {
         let request = Request::decode(&request)?;
         let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);
@@ -279,7 +279,7 @@ impl Engine {
         }
     }
 
-    /// Runs a query once. When buckets or tables changed under it, the caller may ask again: no row has left.
+    /// Runs a query once. If buckets or tables changed meanwhile, the caller may retry: no row has been returned yet.
     async fn run(&self, running: &mut Running, input: &QueryInput) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
         let (logical, outputs) = self.logical(running, input).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
@@ -289,7 +289,7 @@ impl Engine {
         Ok((QueryOutput { columns, schema, batches: rows.batches, _held: Some(Arc::new(rows.held)) }, plan))
     }
 
-    /// The logical plan with parameters and scalar subqueries as literals.
+    /// Builds the logical plan, with parameters and uncorrelated scalar subqueries replaced by literals.
     async fn logical(&self, running: &mut Running, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check(&input.query)?;
         let (plan, outputs) = self.session.logical(&running.site.schema, &input.query, &input.params)?;
@@ -299,7 +299,7 @@ impl Engine {
         Ok((self.without_subqueries(running, plan).await?, outputs))
     }
 
-    /// The plan with the rows of what is read several times and may differ each time.
+    /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.
     async fn computed_once(&self, running: &mut Running, mut plan: LogicalPlan) -> Result<LogicalPlan> {
         while let Some(part) = once::next(&plan).map_err(translate)? {
             running.share_moments();
@@ -327,8 +327,10 @@ impl Engine {
                 bytes = bytes.saturating_add(size_of_scalar(&value).map_err(translate)?.total());
                 if bytes > SUBQUERY_BYTES_MAX {
                     let max_mib = SUBQUERY_BYTES_MAX >> 20;
-                    let message = format!("subqueries that stand for values give more than {max_mib} MiB together");
-                    return Err(Error::new(Code::LimitExceeded, message).with_hint("join with them instead"));
+                    let message = format!("the results of scalar subqueries take more than {max_mib} MiB together");
+                    return Err(
+                        Error::new(Code::LimitExceeded, message).with_hint("use joins instead of scalar subqueries")
+                    );
                 }
                 values.push((subquery, value));
             }
@@ -337,7 +339,7 @@ impl Engine {
         .boxed()
     }
 
-    /// The only value of a subquery, NULL when it gives no row.
+    /// Runs a scalar subquery and returns its value, or NULL if it has no row.
     async fn scalar(&self, running: &Running, plan: &LogicalPlan) -> Result<ScalarValue> {
         let (Rows { batches, .. }, _) = self.execute(running, plan, running.limits.rows_max).await?;
         let mut rows = batches.iter().filter(|batch| batch.num_rows() > 0);
@@ -362,7 +364,7 @@ impl Engine {
         self.session.checked(place::place(plan, &*running.site.schema, options).map_err(translate)?)
     }
 
-    /// The plan to be run: its joins end when the query does, and what it copies comes in portions.
+    /// Builds the plan to execute: its joins can be cancelled, and nodes that copy values get small batches.
     async fn runnable(
         &self,
         running: &Running,
@@ -373,7 +375,7 @@ impl Engine {
         watch::joins(plan, &running.site).map_err(translate)
     }
 
-    /// Runs a plan; once more without sending rows along, when these were many after all.
+    /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
     async fn execute(
         &self,
         running: &Running,
@@ -409,10 +411,10 @@ impl Engine {
     }
 }
 
-/// Ends work at its deadline, and makes a panic of the engine an error.
+/// Stops `work` at the deadline, and turns a panic into an error.
 async fn guarded<T>(deadline: Instant, work: impl Future<Output = Result<T>>) -> Result<T> {
     match tokio::time::timeout_at(deadline.into(), AssertUnwindSafe(work).catch_unwind()).await {
-        Err(_) => Err(Error::new(Code::Timeout, "the query took longer than it may")),
+        Err(_) => Err(Error::new(Code::Timeout, "the query timed out")),
         Ok(Err(_)) => Err(Error::internal("the query engine panicked")),
         Ok(Ok(result)) => result,
     }

@@ -1,4 +1,4 @@
-//! The planner's settings, and the steps from a syntax tree to an optimised plan.
+//! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::cluster::Schema;
 use crate::engine::errors::translate;
@@ -54,17 +54,17 @@ use sqlparser::ast::{Query, Statement};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
-/// How many rows a batch has.
+/// The number of rows in a batch.
 const BATCH_ROWS: usize = 8192;
 
-/// Functions, rules and settings: the same for all queries.
+/// DataFusion's functions, rules and settings, shared by all queries.
 pub struct Session {
     state: SessionState,
     runtime: RuntimeEnv,
 }
 
-/// One partition: the cluster is the parallelism, other queries have the other threads, and no plan has a
-/// RepartitionExec. Filters that joins and sorts make up while they run do not travel, so they are left out.
+/// Plans have one partition and no RepartitionExec: parallelism comes from the cluster, and other threads serve other
+/// queries. Dynamic filters of joins and sorts are off because they cannot be sent to storages.
 fn config() -> SessionConfig {
     let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH_ROWS);
     let options = config.options_mut();
@@ -73,14 +73,14 @@ fn config() -> SessionConfig {
     options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     options.optimizer.enable_physical_uncorrelated_scalar_subquery = false;
-    // Of a CASE, the logical plan knows more often than the physical one that it is never NULL; that is no contradiction.
+    // The logical plan can prove a CASE non-nullable where the physical plan cannot. This mismatch is harmless.
     options.execution.skip_physical_aggregate_schema_check = true;
     options.sql_parser.parse_float_as_decimal = true;
     config
 }
 
-/// Functions of the engine that make an array as long as a number says, at once, in memory that is not counted, or
-/// constants of types that rows can not share. PostgreSQL has none of them, or as a table.
+/// DataFusion functions that are removed. They build arrays of any requested length in untracked memory, or constants
+/// of types that are copied for each row. PostgreSQL lacks them, or has them only as table functions.
 const UNBOUNDED: [&str; 8] = [
     "array_repeat",
     "array_resize",
@@ -92,7 +92,7 @@ const UNBOUNDED: [&str; 8] = [
     "try_cast_to_type",
 ];
 
-/// The engine's rules, with ours around those that read a plan wrongly.
+/// Returns DataFusion's logical rules, with our wrappers around those that give wrong results.
 fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
     for rule in Optimizer::new().rules {
@@ -111,9 +111,9 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     rules
 }
 
-/// Of DataFusion's physical rules only those run that a plan needs; the logical plan has its filters and limits where they
-/// belong. The others gave wrong results, or serve partitioned and sorted files. Projections are pushed down once: a second
-/// pass mistakes the columns of a filter that the first has cut.
+/// Returns only the physical rules that a plan needs; the logical plan already has its filters and limits in place.
+/// DataFusion's other rules gave wrong results, or serve partitioned and sorted files. Projections are pushed down only
+/// once: a second pass confuses the columns of a filter that the first pass has narrowed.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
         Arc::new(JoinSelection::new()),
@@ -141,7 +141,7 @@ fn parser_options() -> ParserOptions {
 
 impl Session {
     pub fn new() -> Self {
-        // Nothing spills to disk: what does not fit its memory is refused.
+        // Nothing spills to disk: a query that exceeds its memory fails.
         let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
         let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build().unwrap_or_default();
         let mut builder = SessionStateBuilder::new().with_config(config()).with_default_features();
@@ -153,12 +153,12 @@ impl Session {
         let windows = builder.window_functions().get_or_insert_default();
         windows.iter_mut().for_each(|function| *function = counting(function));
         builder.aggregate_functions().get_or_insert_default().extend(aggregates());
-        // First, so that the engine's own planners get what it leaves.
+        // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
         builder.expr_planners().get_or_insert_default().insert(0, Arc::new(Operators));
         Self { state: builder.build(), runtime }
     }
 
-    /// Scalar functions, aggregates, window functions.
+    /// Returns the names of the scalar, aggregate and window functions, in this order.
     #[cfg(test)]
     pub fn function_names(&self) -> [Vec<&String>; 3] {
         let state = &self.state;
@@ -178,7 +178,7 @@ impl Session {
         self.state.aggregate_functions().contains_key(name) || is_aggregate_by_spelling(name)
     }
 
-    /// The plan as it was written, with the columns of its result.
+    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result.
     pub fn logical(
         &self,
         schema: &Arc<dyn Schema>,
@@ -207,7 +207,7 @@ impl Session {
         Ok((meaning::apply(plan).map_err(translate)?, outputs))
     }
 
-    /// The optimised plan, for one site.
+    /// Optimises a logical plan and builds its physical plan, not yet distributed.
     pub async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         let optimised = while_folding(|| self.state.optimize(plan)).and_then(dependencies::together);
         let optimised = optimised.and_then(ordered::without_input_order).and_then(dates::compared_as_dates);
@@ -218,18 +218,18 @@ impl Session {
         while_planning(planned).await.map_err(translate)
     }
 
-    /// The plan, if every node gets its rows in the order and partitions that it needs.
+    /// Checks that every node gets its input in the order and partitioning that it requires, and returns the plan.
     pub fn checked(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(translate)
     }
 
-    /// What a plan runs in, at a site, within its share of the instance's memory.
+    /// Creates the task context for running a plan at a site, with the query's share of the instance's memory.
     pub fn context(&self, site: Arc<Site>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
-        let made = Made::new(pool.clone(), site.memory_bytes_max);
+        let account = Made::new(pool.clone(), site.memory_bytes_max);
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
         let runtime = RuntimeEnv { memory_pool: pool, ..self.runtime.clone() };
         let context = TaskContext::from(&self.state).with_runtime(Arc::new(runtime));
-        let config = context.session_config().clone().with_extension(site).with_extension(Arc::new(made));
+        let config = context.session_config().clone().with_extension(site).with_extension(Arc::new(account));
         Arc::new(context.with_session_config(config))
     }
 }

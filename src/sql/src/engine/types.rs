@@ -1,9 +1,9 @@
-//! The two type systems side by side: ours, as declared and stored, and Arrow's, as the query engine computes.
+//! Maps between picodata's column types and the Arrow types that DataFusion computes with.
 //!
 //! | column                    | Arrow                       | note |
 //! |---------------------------|-----------------------------|------|
 //! | smallint, integer, bigint | Int16, Int32, Int64         |      |
-//! | unsigned                  | Int64                       | arithmetic of UInt64 with Int64 would leave the integers |
+//! | unsigned                  | Int64                       | arithmetic of UInt64 with Int64 would not give an integer |
 //! | real, double              | Float32, Float64            |      |
 //! | decimal(p, s)             | Decimal128(p, s)            |      |
 //! | char, varchar, text, json | Utf8View                    | json is marked in the field's metadata |
@@ -12,8 +12,8 @@
 //! | date, time                | Date32, Time64(us)          |      |
 //! | timestamp, timestamptz    | Timestamp(us), with +00:00  |      |
 //!
-//! UUIDs are text here because every comparison with a literal, LIKE and every driver's string parameter then works
-//! without special cases. The mark lets results show them as UUIDs again.
+//! UUIDs are strings here, so that comparisons with literals, LIKE and drivers' string parameters work without special
+//! cases. A type mark in the field's metadata lets results show them as UUIDs again.
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -21,7 +21,7 @@ use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Table, Value};
 use std::sync::Arc;
 
-/// The key of field metadata that says what a text is; its values are the names of column types.
+/// The field metadata key that holds the column type of a string field: UUID, JSON or CHAR(n).
 pub const TYPE_MARK: &str = "picodata.type";
 const UTC: &str = "+00:00";
 
@@ -44,7 +44,7 @@ pub fn arrow_type(ty: ColumnType) -> DataType {
     }
 }
 
-/// The schema of a table's columns, without the bucket id.
+/// Returns the Arrow schema of a table's columns, without the bucket id.
 pub fn table_schema(table: &Table) -> SchemaRef {
     let fields = table
         .columns
@@ -53,7 +53,7 @@ pub fn table_schema(table: &Table) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Fields>()))
 }
 
-/// The field with its mark, when texts of this type mean more than their letters.
+/// Adds the type mark to a field of type UUID, JSON or CHAR(n), which Arrow sees as plain strings.
 pub fn marked(field: Field, ty: ColumnType) -> Field {
     match ty {
         ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } => {
@@ -63,12 +63,12 @@ pub fn marked(field: Field, ty: ColumnType) -> Field {
     }
 }
 
-/// What a text is; None for plain ones.
+/// Returns the column type in a field's type mark; None for an unmarked field.
 pub fn mark_of(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| crate::engine::functions::convert::parse_type(mark))
 }
 
-/// The column type that an Arrow type stands for.
+/// Returns the column type that corresponds to an Arrow type.
 pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
     Some(match ty {
         DataType::Boolean => ColumnType::Boolean,
@@ -90,7 +90,7 @@ pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
     })
 }
 
-/// How results call a type: our own names where we have one.
+/// Returns the type name that results show for a field.
 pub fn shown_type(field: &Field) -> String {
     if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = mark_of(field) {
         return ty.to_string();
@@ -118,15 +118,15 @@ pub fn shown_type(field: &Field) -> String {
     name.to_owned()
 }
 
-/// The engine's orders, ranks and distinct counts tell the negative zero from the other; SQL does not. So there is one zero
-/// here: floats that come in, and those that computations may make negative zeros of, pass through this.
+/// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is
+/// applied to all input floats, and to results of computations that may give -0.0.
 pub fn one_zero(value: f64) -> f64 {
     value + 0.0
 }
 
-/// A parameter as a literal of the engine.
+/// Converts a parameter to a DataFusion literal.
 ///
-/// Errors: `Unsupported` for an array of mixed types, `ValueOutOfRange` for a date past the engine's.
+/// Errors: `Unsupported` for an array of mixed types, `ValueOutOfRange` for a date outside DataFusion's range.
 pub fn scalar_of(value: &Value) -> Result<ScalarValue> {
     Ok(match value {
         Value::Null => ScalarValue::Null,
@@ -157,8 +157,8 @@ pub fn scalar_of(value: &Value) -> Result<ScalarValue> {
     })
 }
 
-/// A literal of the engine as a column of type `ty` stores it; None when no stored value can equal it, or when the
-/// two do not compare exactly (then no index is used).
+/// Converts a DataFusion literal to the value that a column of type `ty` stores. Returns None if no stored value can
+/// equal it, or if the two do not compare exactly; then no index is used.
 pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
     use ScalarValue as S;
     let integer = |i: i64| Some(Value::Integer(i));
@@ -175,7 +175,7 @@ pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
         }
         S::Utf8(Some(s)) | S::LargeUtf8(Some(s)) | S::Utf8View(Some(s)) if ty == ColumnType::Uuid => {
             let uuid = Value::Uuid(parse_uuid(s).ok()?);
-            // Another form of the same UUID is another text, which no row equals.
+            // Another spelling of the same UUID is a different string, which equals no row.
             return (uuid.to_string() == *s).then_some(uuid);
         }
         S::Utf8(Some(s)) | S::LargeUtf8(Some(s)) | S::Utf8View(Some(s)) => return text_of(s, ty),
@@ -201,7 +201,7 @@ pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
     if exact { value.coerce(ty).ok() } else { None }
 }
 
-/// Text is compared byte by byte here and in box, so nothing is padded or cut.
+/// Strings are compared bytewise both here and in box, so the value is neither padded nor truncated.
 fn text_of(text: &str, ty: ColumnType) -> Option<Value> {
     let is_text = matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Char { .. });
     is_text.then(|| Value::Text(text.to_owned()))

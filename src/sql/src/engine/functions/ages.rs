@@ -1,4 +1,5 @@
-//! Intervals out of dates and of numbers: `age`, `make_interval`, `justify_days` and the like, and `make_timestamp`.
+//! Functions that build intervals and timestamps: `age`, `make_interval`, `justify_days` and the like, and
+//! `make_timestamp`.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types};
@@ -18,7 +19,7 @@ const DAYS_PER_MONTH: i64 = 30;
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
-/// How many parts there are: years, months, weeks, days, hours, minutes, seconds.
+/// The number of arguments of `make_interval`: years, months, weeks, days, hours, minutes, seconds.
 const PARTS: usize = 7;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -52,7 +53,7 @@ fn one_interval(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Whole numbers, but for seconds, which are the last.
+/// Coerces the arguments to integers, except the last, the seconds, which is a double.
 fn numbers(types: &[DataType], name: &str, count: std::ops::RangeInclusive<usize>) -> DfResult<Vec<DataType>> {
     let seconds = count.end() - 1;
     let is_taken = |(at, ty): (usize, &DataType)| ty.is_null() || ty.is_integer() || (at == seconds && ty.is_numeric());
@@ -68,7 +69,7 @@ fn interval(months: i64, days: i64, micros: i64) -> Option<IntervalMonthDayNano>
     Some(IntervalMonthDayNano::new(i32::try_from(months).ok()?, i32::try_from(days).ok()?, nanos))
 }
 
-/// Years, months and days as people count them: from 15 January to 1 March are a month and 15 days.
+/// Returns the calendar difference of two timestamps: from 15 January to 1 March is one month and 17 days.
 fn between(later: i64, earlier: i64) -> Option<IntervalMonthDayNano> {
     if later < earlier {
         let back = between(earlier, later)?;
@@ -84,7 +85,7 @@ fn between(later: i64, earlier: i64) -> Option<IntervalMonthDayNano> {
     }
     let mut months = (year - first_year) * 12 + month - first_month;
     if days < 0 {
-        // The rest of the month in which it began.
+        // Borrow the length of the month of the earlier timestamp.
         days += days_from_civil(first_year, first_month + 1, 1) - days_from_civil(first_year, first_month, 1);
         months -= 1;
     }
@@ -103,7 +104,7 @@ fn age(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(ages.collect::<DfResult<IntervalMonthDayNanoArray>>()?))
 }
 
-/// A timestamp moved by an interval: its months first, which end at the last day of a shorter month.
+/// Adds an interval to a timestamp. Months are added first, clamping to the last day of a shorter month.
 pub fn moved(micros: i64, by: IntervalMonthDayNano) -> Option<i64> {
     let (days, time) = (micros.div_euclid(MICROS_PER_DAY), micros.rem_euclid(MICROS_PER_DAY));
     let (year, month, day) = civil_from_days(days);
@@ -117,7 +118,7 @@ pub fn moved(micros: i64, by: IntervalMonthDayNano) -> Option<i64> {
 /// Months, days and microseconds.
 type Parts = [i64; 3];
 
-/// Moves what makes whole units of the next larger ones, and takes one back where the signs differ.
+/// Carries whole units from `small` into `large`, and borrows one if their signs differ.
 fn carried(small: i64, large: i64, unit: i64) -> (i64, i64) {
     let (rest, large) = (small % unit, large + small / unit);
     match (large.signum(), rest.signum()) {
@@ -140,10 +141,10 @@ fn days_as_months([months, days, micros]: Parts) -> Parts {
 fn all_as_larger([months, days, micros]: Parts) -> Parts {
     let (days, micros) = (days + micros / MICROS_PER_DAY, micros % MICROS_PER_DAY);
     let (months, days) = (months + days / DAYS_PER_MONTH, days % DAYS_PER_MONTH);
-    // All in microseconds within the months, so that one sign comes out.
-    let within = days * MICROS_PER_DAY + micros;
-    let (within, months) = carried(within, months, DAYS_PER_MONTH * MICROS_PER_DAY);
-    [months, within / MICROS_PER_DAY, within % MICROS_PER_DAY]
+    // Combine days and time in microseconds, so that all parts get the same sign.
+    let remainder = days * MICROS_PER_DAY + micros;
+    let (remainder, months) = carried(remainder, months, DAYS_PER_MONTH * MICROS_PER_DAY);
+    [months, remainder / MICROS_PER_DAY, remainder % MICROS_PER_DAY]
 }
 
 fn justified(args: &[ArrayRef], change: fn(Parts) -> Parts) -> DfResult<ArrayRef> {
@@ -155,13 +156,13 @@ fn justified(args: &[ArrayRef], change: fn(Parts) -> Parts) -> DfResult<ArrayRef
     Ok(Arc::new(changed.collect::<DfResult<IntervalMonthDayNanoArray>>()?))
 }
 
-/// Seconds in microseconds.
+/// Converts seconds to microseconds.
 fn micros_of(seconds: f64) -> Option<i64> {
     let micros = (seconds * MICROS_PER_SECOND as f64).round_ties_even();
     (micros.abs() < i64::MAX as f64 / 2.0).then_some(micros as i64)
 }
 
-/// Calls `make` with the whole numbers of each row, 0 for those that are not given, and its seconds.
+/// Calls `make` for each row with its integer arguments (0 for omitted ones) and its seconds.
 fn each<T>(
     args: &[ArrayRef],
     rows: usize,
@@ -202,7 +203,7 @@ fn make_timestamp(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRe
         let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0.0..60.0).contains(&seconds);
         let days = if is_known { days_from_civil(year, month, day) } else { 0 };
         if !is_known || !is_time || civil_from_days(days) != (year, month, day) {
-            let message = format!("{year}-{month}-{day} {hour}:{minute}:{seconds} is no date and time");
+            let message = format!("{year}-{month}-{day} {hour}:{minute}:{seconds} is not a valid timestamp");
             return Err(wrap(Error::new(Code::ValueOutOfRange, message)));
         }
         let micros = micros_of(seconds).ok_or_else(out_of_range)?;

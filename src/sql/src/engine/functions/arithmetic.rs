@@ -1,12 +1,12 @@
-//! `+`, `-`, `*`, `/` that fail where the engine's own would wrap around, give infinity, or cut digits off.
+//! Checked `+`, `-`, `*` and `/`. They fail where DataFusion's would wrap around, give infinity, or drop digits.
 //!
-//! The planner asks here first for each operator; what is not of these types goes on as before. The functions keep the
-//! operator's sign in column names, in parentheses.
+//! The planner offers each operator to this module first; other operand types are planned as usual. In column names the
+//! functions appear as the operator, in parentheses.
 //!
 //! | operands                    | result                                     |
 //! |-----------------------------|--------------------------------------------|
-//! | integers, `+ - *`           | the wider type; what does not fit is an error |
-//! | a float and any number      | float; infinity out of finite numbers is an error, and so is division by zero |
+//! | integers, `+ - *`           | the wider type; overflow is an error |
+//! | a float and any number      | float; overflow to infinity is an error, and so is division by zero |
 //! | decimals, `/`               | at least 16 digits after the point, rounded half away from zero |
 
 use crate::engine::errors::wrap;
@@ -34,7 +34,7 @@ use model::{Code, Error};
 use sqlparser::ast::BinaryOperator;
 use std::sync::{Arc, LazyLock};
 
-/// Digits after the point that a quotient of decimals has at least.
+/// The minimum scale of a decimal quotient.
 const QUOTIENT_SCALE_MIN: i8 = 16;
 const PRECISION_MAX: u8 = 38;
 
@@ -85,7 +85,7 @@ impl Operation {
     }
 }
 
-/// One operation on one kind of numbers, as a function of the engine.
+/// One checked operation on one kind of numbers, as a DataFusion function.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Checked {
     kind: Kind,
@@ -93,7 +93,7 @@ struct Checked {
     signature: Signature,
 }
 
-/// The operations that are replaced: the engine's division of integers is right as it is.
+/// The operations that are replaced. DataFusion's integer division is already correct.
 const ALL: [(Kind, Operation); 8] = [
     (Kind::Integer, Operation::Add),
     (Kind::Integer, Operation::Subtract),
@@ -132,7 +132,7 @@ fn width(ty: &DataType) -> Option<u8> {
     }
 }
 
-/// The wider of two signed integer types; None for other types, and for two NULLs.
+/// Returns the wider of two signed integer types; None for other types, and for two NULLs.
 fn wider(left: &DataType, right: &DataType) -> Option<DataType> {
     let wider = if width(left)? >= width(right)? { left } else { right };
     (*wider != DataType::Null).then(|| wider.clone())
@@ -146,7 +146,7 @@ fn is_number(ty: &DataType) -> bool {
     ty.is_numeric() || ty.is_null()
 }
 
-/// A number as a decimal.
+/// Returns the decimal type that holds all values of an exact numeric type.
 pub fn as_decimal(ty: &DataType) -> Option<DataType> {
     Some(match ty {
         DataType::Decimal128(..) => ty.clone(),
@@ -160,7 +160,7 @@ pub fn as_decimal(ty: &DataType) -> Option<DataType> {
     })
 }
 
-/// How numbers of these types are computed with; None where the engine does it well.
+/// Returns the kind of checked arithmetic for these types; None if DataFusion's own is correct.
 fn kind_of(operation: Operation, left: &DataType, right: &DataType) -> Option<Kind> {
     if wider(left, right).is_some() {
         return function(Kind::Integer, operation).map(|_| Kind::Integer);
@@ -195,8 +195,8 @@ impl ScalarUDFImpl for Checked {
         &self.signature
     }
 
-    /// In parentheses, whatever is inside: the engine replaces parts by columns that have the part's name as an alias, and the
-    /// name of the whole must not change by that.
+    /// Always uses parentheses. DataFusion replaces subexpressions with columns of the same name, and that must not
+    /// change the name of the whole expression.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
         Ok(format!("({})", names.join(&format!(" {} ", self.operation.sign()))))
@@ -249,7 +249,7 @@ impl ScalarUDFImpl for Checked {
     }
 }
 
-/// Products and quotients without negative zeros; sums have none of their own.
+/// Replaces -0.0 in products and quotients. Sums cannot introduce it.
 fn with_one_zero(computed: ColumnarValue) -> DfResult<ColumnarValue> {
     let array = match computed {
         ColumnarValue::Array(array) => array,
@@ -296,7 +296,7 @@ fn check_float<T: ArrowPrimitiveType>(
     facts: impl Fn(T::Native) -> (bool, bool),
 ) -> DfResult<()> {
     let [left, right, computed]: [&PrimitiveArray<T>; 3] = [left, right, computed].map(|array| array.as_primitive());
-    // One pass over plain values tells whether there is anything to look at.
+    // Fast path: if all results are finite, there is nothing to check.
     if computed.values().iter().all(|value| facts(*value).1) {
         return Ok(());
     }
@@ -332,7 +332,7 @@ fn divided(left: &ColumnarValue, right: &ColumnarValue, rows: usize, ty: &DataTy
     Ok(ColumnarValue::Array(Arc::new(values)))
 }
 
-/// `left * 10^shift / right`, rounded half away from zero.
+/// Returns `left * 10^shift / right`, rounded half away from zero.
 pub fn quotient(left: i128, right: i128, shift: u8) -> DfResult<i128> {
     if right == 0 {
         return Err(division_by_zero());
@@ -357,13 +357,13 @@ fn fits(value: Option<i128>) -> DfResult<i128> {
     value.filter(|value| value.unsigned_abs() < max).ok_or_else(out_of_range)
 }
 
-/// The expression with all branches of each CASE of one type: until then, the engine says that a CASE has the type of its
-/// first branch.
+/// Gives all branches of each CASE in the expression one type. Until then, DataFusion reports the type of the first
+/// branch.
 fn settled(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
     Ok(expr.transform_up(&mut |part| settled_case(part, schema))?.data)
 }
 
-/// A CASE whose branches are of one type.
+/// Casts the branches of a CASE to their common type.
 pub fn settled_case(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let Expr::Case(mut case) = expr else { return Ok(Transformed::no(expr)) };
     let results = case.when_then_expr.iter().map(|(_, then)| then);
@@ -389,8 +389,8 @@ pub fn settled_case(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>
     Ok(Transformed::yes(Expr::Case(case)))
 }
 
-/// An operation on numbers as it is computed for the types that they have now: it was planned for the types that columns of
-/// derived tables seemed to have.
+/// Chooses the implementation of an arithmetic operation again, for the current operand types. The types of columns of
+/// derived tables may have changed since planning.
 pub fn chosen_again(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let (operation, left, right) = match &expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
@@ -424,7 +424,7 @@ fn is_comparison(op: &BinaryOperator) -> bool {
     matches!(op, B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq)
 }
 
-/// A literal is an INTEGER where it fits one: with an INTEGER it makes an INTEGER.
+/// Narrows a literal to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
 fn narrowed(expr: Expr) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(value) {
@@ -435,7 +435,7 @@ fn narrowed(expr: Expr) -> Expr {
     }
 }
 
-/// `0 - value`, which fails for the least of integers, and makes no negative zero of floats.
+/// Builds `0 - value`, which fails for the minimum integer and never gives -0.0.
 pub fn negated(value: Expr, ty: &DataType) -> Option<Expr> {
     let (kind, zero) = match ty {
         DataType::Int16 => (Kind::Integer, lit(0_i16)),
@@ -456,7 +456,7 @@ fn shift_of(op: &BinaryOperator) -> Option<Operator> {
     }
 }
 
-/// A shift within the width of its left side; None where the engine's own is one.
+/// Builds a bit shift in the width of its left operand; None if DataFusion's own already is one.
 fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &DataType) -> Option<Expr> {
     if !right.is_integer() || !matches!(left, DataType::Int16 | DataType::Int32) {
         return None;
@@ -466,18 +466,18 @@ fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &D
     if *left == DataType::Int32 {
         return Some(whole);
     }
-    // The lower half, with its sign.
+    // Keep the low 16 bits, with sign extension.
     let upper = binary_expr(whole, Operator::BitwiseShiftLeft, lit(16_i32));
     Some(cast(binary_expr(upper, Operator::BitwiseShiftRight, lit(16_i32)), DataType::Int16))
 }
 
-/// Chooses the functions above for operators on numbers, and those of `temporal` on dates and times.
+/// Plans operators: with the functions above for numbers, and with those of `temporal` for dates and times.
 #[derive(Debug)]
 pub struct Operators;
 
 impl ExprPlanner for Operators {
-    /// An element of `array_agg` is one of an array like any other. DataFusion would make it `nth_value`, which ignores DISTINCT
-    /// and counts negative positions from the end.
+    /// Subscripts the result of `array_agg` like any other array. DataFusion would use `nth_value`, which ignores
+    /// DISTINCT and counts negative positions from the end.
     fn plan_field_access(
         &self,
         access: RawFieldAccessExpr,
@@ -496,13 +496,13 @@ impl ExprPlanner for Operators {
         if Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || shift_of(&expr.op).is_some() {
             (expr.left, expr.right) = (narrowed(expr.left), narrowed(expr.right));
         }
-        // Only looked at: what stands in the statement twice has to stay the same.
+        // Only inspect the types: an expression that occurs twice in the statement must stay equal to its copy.
         let type_of = |side: &Expr| settled(side.clone(), schema)?.get_type(schema);
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
         crate::engine::functions::json::check_operator(&expr, &left, &right, schema)?;
-        // Of other comparisons the planner knows the type, and `compared` has their meaning.
+        // The planner knows the type of other comparisons, and `semantics::comparisons` handles them.
         let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
         if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)
             && let Some(typed) = crate::engine::functions::quoted::typed(&expr, &left, &right)?
@@ -524,7 +524,7 @@ impl ExprPlanner for Operators {
             && kind_of(Operation::Add, &left, &right) == Some(Kind::Float)
             && let Some(add) = function(Kind::Float, Operation::Add)
         {
-            // A remainder may be the negative zero.
+            // A remainder may be -0.0, which adding 0 normalizes.
             let zero = if [&left, &right].contains(&&DataType::Float64) { lit(0_f64) } else { lit(0_f32) };
             let rest = binary_expr(expr.left, Operator::Modulo, expr.right);
             return Ok(PlannerResult::Planned(add.call(vec![rest, zero])));

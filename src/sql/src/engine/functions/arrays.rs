@@ -1,4 +1,5 @@
-//! CAST to and from arrays: each element as a CAST of its own changes it, texts as PostgreSQL writes arrays, `{1,2}`.
+//! CAST to and from arrays. Each element is converted as by its own CAST, and strings use PostgreSQL's array syntax,
+//! `{1,2}`.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::convert::{parse_type, to_text, values_as};
@@ -21,7 +22,7 @@ use std::iter::repeat_n;
 use std::sync::{Arc, LazyLock};
 
 const NAME: &str = "convert_to_array";
-/// How deep arrays may nest.
+/// The maximum number of array dimensions.
 const DEPTH_MAX: usize = 6;
 
 static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
@@ -46,7 +47,7 @@ fn list_and_element(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Lists without the elements that equal another one, or without NULLs.
+/// Implements `array_remove`: removes the elements that equal a value, which may be NULL.
 fn removed(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let list = args[0].as_list::<i32>();
     let rows: UInt32Array =
@@ -63,17 +64,17 @@ fn removed(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(list_of(filter(&values, &stays)?, offsets, list.nulls().cloned())?))
 }
 
-/// The type of arrays of this type, inside one another.
+/// Returns the type of an array of `element` with `depth` dimensions.
 pub fn array_of(element: DataType, depth: usize) -> DataType {
     (0..depth).fold(element, |inner, _| DataType::new_list(inner, true))
 }
 
-/// A CAST to an array as a call of our function; None where the engine's own is right. How deep an array is does not
-/// belong to its type: it stays, and a text has the depth that was written.
+/// Rewrites a CAST to an array as a call of our function; None if DataFusion's own is correct. The number of dimensions
+/// is not part of the type: an array keeps its own, and a string gets that of the CAST.
 pub fn replace(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
     let ((from_depth, wanted), (depth, element)) = (leaf_of(from), leaf_of(to));
     if from_depth > 0 && from_depth != depth && wanted == element {
-        // The engine would write the inner arrays as texts.
+        // DataFusion would convert the inner arrays to strings.
         return Some(value.clone());
     }
     let is_array = matches!(from, DataType::List(_)) && wanted != element;
@@ -84,7 +85,7 @@ pub fn replace(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
     Some(call(CONVERT.clone(), vec![value.clone(), lit(ty.to_string()), lit(depth as i64)]))
 }
 
-/// How many arrays there are inside one another, and the type of what is in them.
+/// Returns the number of array dimensions of a type, and its element type.
 fn leaf_of(ty: &DataType) -> (usize, &DataType) {
     match ty {
         DataType::List(item) => {
@@ -128,7 +129,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     }
 }
 
-/// The same arrays with other elements.
+/// Converts the elements of arrays to another type.
 fn converted(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
     let Some(list) = array.as_list_opt::<i32>() else { return values_as(array, ty, None) };
     Ok(Arc::new(list_of(converted(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
@@ -141,7 +142,7 @@ fn list_of(values: ArrayRef, offsets: OffsetBuffer<i32>, nulls: Option<NullBuffe
 
 fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult<ArrayRef> {
     if depth > DEPTH_MAX {
-        let message = format!("arrays are at most {DEPTH_MAX} deep");
+        let message = format!("an array can have at most {DEPTH_MAX} dimensions");
         return Err(wrap(Error::new(Code::LimitExceeded, message)));
     }
     let mut parser = Parser { elements: StringViewBuilder::new(), lengths: vec![Vec::new(); depth], rest: "" };
@@ -149,7 +150,7 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
         parser.rest = text.unwrap_or("{}").trim();
         if parser.array(0).is_none() || !parser.rest.is_empty() {
             let text: String = text.unwrap_or_default().chars().take(60).collect();
-            let error = Error::new(Code::WrongType, format!("\"{text}\" is no array of this type"));
+            let error = Error::new(Code::WrongType, format!("\"{text}\" is not a valid array of this type"));
             return Err(wrap(error.with_hint("write it as {1,2}, or {{1,2},{3,4}}")));
         }
     }
@@ -165,7 +166,7 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
 /// Reads `{a,"b c",NULL}`.
 struct Parser<'a> {
     elements: StringViewBuilder,
-    /// How long the arrays of each depth are.
+    /// The lengths of the arrays at each depth.
     lengths: Vec<Vec<usize>>,
     rest: &'a str,
 }
@@ -222,7 +223,7 @@ impl Parser<'_> {
     }
 }
 
-/// Arrays as PostgreSQL prints them.
+/// Formats arrays as PostgreSQL prints them.
 pub fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
     let Some(list) = array.as_list_opt::<i32>() else { return to_text(array) };
     let is_array = matches!(list.value_type(), DataType::List(_));
@@ -260,7 +261,7 @@ pub fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
     Ok(texts.finish())
 }
 
-/// Booleans as they stand in arrays and rows.
+/// Formats booleans as `t` and `f`, as in arrays and rows.
 pub fn letters(booleans: &BooleanArray) -> ArrayRef {
     let letter = |boolean: Option<bool>| boolean.map(|boolean| if boolean { "t" } else { "f" });
     Arc::new(booleans.iter().map(letter).collect::<StringViewArray>())
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn arrays_are_written_and_read_alike() {
+    fn array_literals_round_trip() {
         for text in ["{}", "{a,b}", "{\"a b\",\"\",NULL,\"null\",\"x\\\"y\\\\\"}"] {
             assert_eq!(read(text, 1).as_deref(), Some(text));
         }

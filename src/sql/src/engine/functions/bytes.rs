@@ -1,4 +1,4 @@
-//! Functions on strings of bytes, for which the engine has none or takes the bytes for a text.
+//! Functions on binary strings, which DataFusion lacks or treats as text.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, text, wrong_types, wrong_value};
@@ -11,11 +11,11 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// Characters of a line of base64.
+/// The length of a line of base64.
 const LINE: usize = 76;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// `convert_to(text, 'UTF8')`, whose name a part of the engine has.
+/// The internal name of `convert_to(text, 'UTF8')`, since our CAST function is already named `convert_to`.
 pub const CONVERT_TO: &str = "bytes_of_text";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -28,7 +28,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// A value and what it is encoded as.
+/// Coerces the arguments: a value and the name of its encoding.
 fn with_format(types: &[DataType], is_binary: bool) -> DfResult<Vec<DataType>> {
     let is_text = |ty: &DataType| ty.is_string() || ty.is_null();
     match types {
@@ -40,7 +40,7 @@ fn with_format(types: &[DataType], is_binary: bool) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// A literal text stands for bytes as it does in a column of them.
+/// Returns a column as bytes. A string is parsed as it would be for a binary column.
 fn bytes_of(array: &ArrayRef) -> DfResult<ArrayRef> {
     let Some(texts) = array.as_string_view_opt() else { return Ok(cast(array, &DataType::BinaryView)?) };
     let read = |text: &str| model::text::read(text, model::ColumnType::Varbinary).map_err(wrap);
@@ -60,7 +60,7 @@ fn encode(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             texts.made.append_null();
             continue;
         };
-        // At its longest, as octal numbers.
+        // The worst case, in which every byte is an octal escape.
         texts.reserve(bytes.len().saturating_mul(4))?;
         texts.made.append_value(match format.to_ascii_lowercase().as_str() {
             "hex" => hex(bytes),
@@ -82,7 +82,7 @@ fn decode(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             "escape" => unescaped(text),
             _ => return Err(unknown(format)),
         };
-        bytes.map(Some).ok_or_else(|| wrong_value(format!("the text is not encoded as {format}")))
+        bytes.map(Some).ok_or_else(|| wrong_value(format!("the string is not valid {format}")))
     });
     let decoded = decoded.collect::<DfResult<Vec<Option<Vec<u8>>>>>()?;
     within_bounds(decoded.iter().flatten().map(Vec::len).sum())?;
@@ -90,14 +90,14 @@ fn decode(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 fn unknown(format: &str) -> datafusion::error::DataFusionError {
-    wrong_value(format!("there is no encoding \"{format}\": there are hex, base64 and escape"))
+    wrong_value(format!("unknown encoding \"{format}\": use hex, base64 or escape"))
 }
 
-/// Errors: `ValueOutOfRange` for an encoding that is not the only one here.
+/// Errors: `ValueOutOfRange` for any encoding other than UTF-8.
 fn check_encoding(encoding: &str) -> DfResult<()> {
     match ["utf8", "utf-8"].contains(&encoding.to_ascii_lowercase().as_str()) {
         true => Ok(()),
-        false => Err(wrong_value(format!("texts are in UTF8, and not in {encoding}"))),
+        false => Err(wrong_value(format!("encoding {encoding} is not supported, only UTF8"))),
     }
 }
 
@@ -107,21 +107,21 @@ fn convert_to(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(pairs.map(|pair| pair.0.filter(|_| pair.1.is_some()).map(str::as_bytes)).collect::<BinaryViewArray>()))
 }
 
-/// Bytes as the text that they are in UTF-8.
+/// Decodes bytes as UTF-8.
 fn convert_from(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (values, encodings) = (bytes_of(&args[0])?, args[1].as_string_view());
     let texts = values.as_binary_view().iter().zip(encodings).map(|pair| {
         let (Some(bytes), Some(encoding)) = pair else { return Ok(None) };
         check_encoding(encoding)?;
-        std::str::from_utf8(bytes).map(Some).map_err(|_| wrong_value("the bytes are no text in UTF8"))
+        std::str::from_utf8(bytes).map(Some).map_err(|_| wrong_value("the bytes are not valid UTF8"))
     });
     Ok(Arc::new(texts.collect::<DfResult<StringViewArray>>()?))
 }
 
-/// Two hexadecimal digits for each byte.
+/// Formats each byte as two hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut out, byte| {
-        // Writing to a text does not fail.
+        // Writing to a String cannot fail.
         let _ = write!(out, "{byte:02x}");
         out
     })
@@ -166,13 +166,13 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     Some(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
-/// Bytes that are no letters of ASCII as octal numbers.
+/// Formats bytes in the `escape` encoding: zero and non-ASCII bytes become octal numbers.
 fn escaped(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len()), |mut out, byte| {
         match byte {
             b'\\' => out.push_str("\\\\"),
             0 | 0x80.. => {
-                // Writing to a text does not fail.
+                // Writing to a String cannot fail.
                 let _ = write!(out, "\\{byte:03o}");
             }
             byte => out.push(char::from(*byte)),
@@ -184,20 +184,20 @@ fn escaped(bytes: &[u8]) -> String {
 fn unescaped(text: &str) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((first, behind)) = rest.split_first() {
-        rest = match (first, behind) {
-            (b'\\', [b'\\', behind @ ..]) => {
+    while let Some((first, tail)) = rest.split_first() {
+        rest = match (first, tail) {
+            (b'\\', [b'\\', tail @ ..]) => {
                 out.push(b'\\');
-                behind
+                tail
             }
-            (b'\\', [a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', behind @ ..]) => {
+            (b'\\', [a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', tail @ ..]) => {
                 out.push((a - b'0') << 6 | (b - b'0') << 3 | (c - b'0'));
-                behind
+                tail
             }
             (b'\\', _) => return None,
-            (byte, behind) => {
+            (byte, tail) => {
                 out.push(*byte);
-                behind
+                tail
             }
         };
     }
@@ -232,7 +232,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_can_be_decoded(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn encodings_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             prop_assert_eq!(from_base64(&base64(&bytes)), Some(bytes.clone()));
             prop_assert_eq!(unescaped(&escaped(&bytes)), Some(bytes));
         }

@@ -1,5 +1,5 @@
-//! CAST from numbers to numbers. The engine's own cuts digits off, lets results grow past their precision, and is taken off by
-//! its optimiser in comparisons with constants, as if it changed no value.
+//! CAST between numeric types. DataFusion's own truncates digits and lets results exceed their precision, and its
+//! optimiser removes it in comparisons with constants as if it changed no value.
 //!
 //! | from                      | to          |                                                        |
 //! |---------------------------|-------------|--------------------------------------------------------|
@@ -19,11 +19,11 @@ use datafusion::scalar::ScalarValue;
 use model::{ColumnType, Decimal, Value};
 use std::sync::Arc;
 
-/// Integers up to this are doubles without a loss, and so is every power of ten up to this one.
+/// The largest integer and the largest power of ten up to which a double is exact.
 const EXACT_INTEGER_MAX: u128 = 1 << 53;
 const EXACT_POWER_MAX: u8 = 22;
 
-/// Whether each number of one type is also one of the other: then the engine's own CAST is right.
+/// Whether the cast preserves every value, in which case DataFusion's own CAST is correct.
 pub fn keeps_all(from: &DataType, to: ColumnType) -> bool {
     use ColumnType as T;
     let whole_digits = |precision: u8, scale: u8| i16::from(precision) - i16::from(scale);
@@ -42,7 +42,7 @@ pub fn keeps_all(from: &DataType, to: ColumnType) -> bool {
     }
 }
 
-/// The most digits that an integer of the type has.
+/// Returns the maximum number of digits of an integer type.
 fn digits_of(integer: &DataType) -> i16 {
     match integer.primitive_width() {
         Some(1) => 3,
@@ -52,7 +52,7 @@ fn digits_of(integer: &DataType) -> i16 {
     }
 }
 
-/// Numbers as numbers of type `ty`; None for other values.
+/// Converts numbers to the numeric type `ty`; None for other values.
 ///
 /// Errors: `ValueOutOfRange`.
 pub fn converted(numbers: &ArrayRef, ty: ColumnType) -> DfResult<Option<ArrayRef>> {
@@ -99,7 +99,7 @@ pub fn converted(numbers: &ArrayRef, ty: ColumnType) -> DfResult<Option<ArrayRef
     }))
 }
 
-/// The float that a constant is, exactly or as the nearest one; None for what is no number.
+/// Converts a constant to the nearest double; None if it is not a number.
 pub fn double_of(value: &ScalarValue) -> Option<f64> {
     Some(match value {
         ScalarValue::Int8(Some(i)) => (*i).into(),
@@ -129,7 +129,7 @@ fn integers(values: impl Iterator<Item = Option<Value>>, ty: ColumnType) -> DfRe
     Ok(cast(&values.collect::<DfResult<Int64Array>>()?, &arrow_type(ty))?)
 }
 
-/// Unscaled values, of which None does not fit.
+/// Builds a decimal column from unscaled values. An inner None means overflow.
 fn decimals(values: impl Iterator<Item = Option<Option<i128>>>, precision: u8, scale: u8) -> DfResult<ArrayRef> {
     let end = 10_u128.pow(precision.into());
     let values = values.map(|value| match value {
@@ -140,7 +140,7 @@ fn decimals(values: impl Iterator<Item = Option<Option<i128>>>, precision: u8, s
     Ok(Arc::new(values.with_precision_and_scale(precision, scale as i8)?))
 }
 
-/// What gives unscaled values `by` more places after the point, or rounds them to fewer.
+/// Returns a function that adds `by` digits to the scale of an unscaled value, rounding if `by` is negative.
 fn shift(by: i32) -> impl Fn(i128) -> Option<i128> {
     let unit = 10_i128.checked_pow(by.unsigned_abs());
     move |value| match (by >= 0, unit) {
@@ -155,7 +155,7 @@ fn shift(by: i32) -> impl Fn(i128) -> Option<i128> {
     }
 }
 
-/// A float's first digits as an unscaled value with `scale` places.
+/// Converts the first `count` significant digits of a float to an unscaled value of the given scale.
 fn digits(value: f64, count: usize, scale: u8) -> Option<i128> {
     let shown = format!("{value:.*e}", count - 1);
     let (mantissa, exponent) = shown.split_once('e')?;
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_are_their_first_digits() {
+    fn floats_are_converted_from_their_significant_digits() {
         assert_eq!(cast_one(ScalarValue::Float64(Some(1.005)), money(8, 2)).as_deref(), Some("1.01"));
         assert_eq!(
             cast_one(ScalarValue::Float64(Some(0.1 + 0.2)), money(20, 18)).as_deref(),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decimal_is_the_nearest_float() {
+    fn a_decimal_becomes_the_nearest_float() {
         let text = "0.12345678901234567";
         let decimal: Decimal = text.parse().unwrap();
         let value = ScalarValue::Decimal128(Some(decimal.unscaled), 17, 17);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cast_that_may_change_a_value_is_ours() {
+    fn only_value_preserving_casts_are_left_to_datafusion() {
         let of = DataType::Decimal128(8, 2);
         assert!(keeps_all(&of, money(8, 2)) && keeps_all(&of, money(10, 4)));
         assert!(!keeps_all(&of, money(8, 1)) && !keeps_all(&of, money(8, 4)) && !keeps_all(&of, ColumnType::Double));

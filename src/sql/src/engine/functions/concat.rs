@@ -1,4 +1,4 @@
-//! Texts put together: `||`, `concat`, `concat_ws`. The engine's own would make texts of any length.
+//! String concatenation: `||`, `concat`, `concat_ws`. DataFusion's own put no limit on the length of the result.
 
 use crate::engine::functions::{Function, call, each_row, is_text, nullable, text, wrong_types};
 use crate::engine::limits::bounds::Texts;
@@ -21,7 +21,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// `left || right`, of texts and what becomes one beside a text. A chain of them is one call.
+/// Builds `left || right`, for strings and values that are converted to strings. A chain becomes one call.
 pub fn concatenated(left: Expr, right: Expr) -> Expr {
     let mut args = match left {
         Expr::ScalarFunction(chain) if chain.func.name() == OPERATOR.name() => chain.args,
@@ -31,8 +31,9 @@ pub fn concatenated(left: Expr, right: Expr) -> Expr {
     call(OPERATOR.clone(), args)
 }
 
-/// What `||` takes: a text first or second, so that all before any other is a text. And of which type of texts the engine has
-/// it: a row of VALUES knows its types before this function is chosen.
+/// Coerces the operands of `||`. The first or the second must be a string, so that each later one is appended to a
+/// string. The result has the string type that DataFusion would choose, since a row of VALUES gets its types before
+/// this function is chosen.
 fn operands(types: &[DataType]) -> DfResult<Vec<DataType>> {
     let [first, others @ ..] = types else { return wrong_types("||") };
     let mut all = first.clone();
@@ -58,18 +59,18 @@ fn as_texts(types: &[DataType], name: &str, required: usize) -> DfResult<Vec<Dat
     Ok(vec![DataType::Utf8View; types.len()])
 }
 
-/// Joins texts; NULL where one of them is.
+/// Concatenates strings; NULL if any of them is.
 fn concatenate(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     if call.return_field.data_type().is_binary() {
         return concatenate_bytes(args, call);
     }
     let args = args.iter().map(|arg| cast(arg, &DataType::Utf8View)).collect::<Result<Vec<_>, _>>()?;
     let parts: Vec<_> = args.iter().map(|arg| arg.as_string_view()).collect();
-    let mut made = String::new();
+    let mut buffer = String::new();
     let all = each_row(&args, |row, texts| {
-        made.clear();
-        made.extend(parts.iter().map(|part| part.value(row)));
-        texts.made.append_value(&made);
+        buffer.clear();
+        buffer.extend(parts.iter().map(|part| part.value(row)));
+        texts.made.append_value(&buffer);
         Ok(())
     })?;
     Ok(cast(&all, call.return_field.data_type())?)
@@ -85,33 +86,32 @@ fn concatenate_bytes(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<A
     Ok(cast(&all.collect::<BinaryViewArray>(), call.return_field.data_type())?)
 }
 
-/// Joins texts; NULLs are nothing.
+/// Concatenates strings, ignoring NULLs.
 fn concat(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let parts: Vec<_> = args.iter().map(|arg| arg.as_string_view()).collect();
-    let (mut texts, mut made) = (Texts::new(args[0].len()), String::new());
+    let (mut texts, mut buffer) = (Texts::new(args[0].len()), String::new());
     for row in 0..args[0].len() {
-        made.clear();
-        made.extend(parts.iter().filter(|part| part.is_valid(row)).map(|part| part.value(row)));
-        texts.made.append_value(&made);
+        buffer.clear();
+        buffer.extend(parts.iter().filter(|part| part.is_valid(row)).map(|part| part.value(row)));
+        texts.made.append_value(&buffer);
     }
     Ok(texts.finish())
 }
 
-/// Joins texts with the first one between them; NULLs among them are left out, and the result is NULL where the first
-/// one is.
+/// Joins strings with the first argument as the separator. NULLs are skipped, but a NULL separator gives NULL.
 fn concat_ws(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (separators, parts) = (args[0].as_string_view(), &args[1..]);
     let parts: Vec<_> = parts.iter().map(|part| part.as_string_view()).collect();
-    let mut made = String::new();
+    let mut buffer = String::new();
     each_row(&args[..1], |row, texts| {
-        made.clear();
+        buffer.clear();
         for (at, part) in parts.iter().filter(|part| part.is_valid(row)).enumerate() {
             let separator = if at > 0 { separators.value(row) } else { "" };
             texts.reserve(separator.len())?;
-            made.push_str(separator);
-            made.push_str(part.value(row));
+            buffer.push_str(separator);
+            buffer.push_str(part.value(row));
         }
-        texts.made.append_value(&made);
+        texts.made.append_value(&buffer);
         Ok(())
     })
 }

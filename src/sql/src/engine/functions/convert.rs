@@ -1,12 +1,12 @@
-//! CAST, where it means something else than the engine's own.
+//! CAST, where PostgreSQL's differs from DataFusion's.
 //!
-//! `convert_to(value, 'type')` names its target in a constant, so that the result's type follows from the call. Text is read
-//! as a value of the type reads it when it is stored; numbers are rounded, where the engine cuts; lengths of CHAR and
-//! VARCHAR are kept.
+//! `convert_to(value, 'type')` names its target type in a constant, so that the result type follows from the call. A
+//! string is parsed as it is when stored in a column of that type. Numbers are rounded where DataFusion truncates, and
+//! the lengths of CHAR and VARCHAR are enforced.
 //!
-//! `as_written(CAST(value AS type), 'type')` is its first argument, and so is `as_written((a - b), '()')`. They stand
-//! in plans until our type semantics are applied, because the engine names a CAST like its value and leaves parentheses
-//! out of names: it took `sum(CAST(a AS BIGINT))` and `sum(a)` for one column.
+//! `as_written(CAST(value AS type), 'type')` and `as_written((a - b), '()')` return their first argument. They stay in
+//! a plan until our type rules are applied, because DataFusion names a CAST after its operand and omits parentheses
+//! from names: it would take `sum(CAST(a AS BIGINT))` and `sum(a)` for one column.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{
@@ -57,7 +57,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![CONVERT.clone(), WRITTEN.clone()]
 }
 
-/// One type for all spellings of text, of bytes, and of fractions of a second.
+/// Returns the one Arrow type that we use for all strings, all binaries, or all time units.
 fn plain(ty: &DataType) -> DataType {
     match ty {
         DataType::Utf8 | DataType::LargeUtf8 => DataType::Utf8View,
@@ -69,12 +69,12 @@ fn plain(ty: &DataType) -> DataType {
     }
 }
 
-/// `value` as a `ty`.
+/// Builds an expression that converts `value` to `ty`.
 pub fn convert_to(value: Expr, ty: ColumnType) -> Expr {
     call(CONVERT.clone(), vec![value, lit(ty.to_string())])
 }
 
-/// What `as_written` stands for.
+/// Returns the wrapped expression if this is a call of `as_written`.
 pub fn as_written(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::ScalarFunction(call) if call.func.name() == AS_WRITTEN => call.args.first(),
@@ -82,10 +82,10 @@ pub fn as_written(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-/// A CAST as the planner wrote it, as a call of our function; None where the engine's own is right.
+/// Rewrites a planned CAST as a call of our function; None if DataFusion's own is correct.
 pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     if *cast.field.data_type() == DataType::LargeUtf8 {
-        return None; // No user writes it: see `json_made`.
+        return None; // Users cannot write this cast: see `json_build`.
     }
     let (_, from) = cast.expr.to_field(schema).ok()?;
     let is_text = matches!(from.data_type(), DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8);
@@ -102,7 +102,7 @@ pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
         _ if is_text && to == ColumnType::Text => mark_of(&from).is_some(),
         _ if is_text || is_cut => true,
         from if from.is_numeric() => !casts::keeps_all(from, to),
-        // The engine's planner wants to go back from a time to a timestamp, and can not.
+        // DataFusion's planner would try to cast the time back to a timestamp, and fail.
         DataType::Timestamp(..) => matches!(to, ColumnType::Text | ColumnType::Time),
         DataType::Date32 | DataType::Time64(_) | DataType::Time32(_) | DataType::Interval(_) => to == ColumnType::Text,
         from if from.is_binary() || from.is_nested() => to == ColumnType::Text,
@@ -111,7 +111,7 @@ pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     differs.then(|| convert_to(cast.expr.as_ref().clone(), to))
 }
 
-/// Whether PostgreSQL has no cast between such types, though the engine has.
+/// Whether PostgreSQL has no cast between these types, although DataFusion does.
 fn is_refused(from: &DataType, to: ColumnType) -> bool {
     use ColumnType as T;
     let to_number = to.is_integer() || matches!(to, T::Real | T::Double | T::Decimal { .. });
@@ -126,7 +126,7 @@ fn is_refused(from: &DataType, to: ColumnType) -> bool {
     }
 }
 
-/// What a value of the type is called in messages.
+/// Returns the description of a type for error messages.
 fn kind_of(ty: &DataType) -> &'static str {
     match ty {
         DataType::Boolean => "a boolean",
@@ -138,7 +138,7 @@ fn kind_of(ty: &DataType) -> &'static str {
     }
 }
 
-/// The type that a field of CAST stands for.
+/// Returns the column type of a CAST's target field.
 fn target(field: &Field) -> Option<ColumnType> {
     if let Some(ty) = field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark)) {
         return Some(ty);
@@ -146,7 +146,7 @@ fn target(field: &Field) -> Option<ColumnType> {
     column_type_of(field.data_type())
 }
 
-/// Reads a type as `ColumnType` writes it.
+/// Parses a type in the form that `ColumnType` prints.
 pub fn parse_type(text: &str) -> Option<ColumnType> {
     // In Tarantool, an integer has 64 bits.
     if text == "integer" {
@@ -177,7 +177,7 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     if let Some(from) = args.arg_fields.first()
         && is_refused(from.data_type(), ty)
     {
-        let message = format!("{} can not be cast to {ty}", kind_of(from.data_type()));
+        let message = format!("{} cannot be cast to {ty}", kind_of(from.data_type()));
         return Err(wrap(Error::new(Code::WrongType, message)));
     }
     Ok(marked(nullable(arrow_type(ty)), ty))
@@ -188,7 +188,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     values_as(&args[0], named(Some(name))?, mark_of(&call.arg_fields[0]))
 }
 
-/// Values as those of a type; `mark` says what texts are.
+/// Converts a column to a type. `mark` is the type mark of a string column.
 pub fn values_as(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>) -> DfResult<ArrayRef> {
     let value = cast(array, &plain(array.data_type()))?;
     match value.data_type() {
@@ -201,7 +201,7 @@ pub fn values_as(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>) -> 
     }
 }
 
-/// Any value as text, as PostgreSQL prints it.
+/// Converts any column to text, as PostgreSQL prints it.
 pub fn to_text(array: &ArrayRef) -> DfResult<ArrayRef> {
     let shown = |value: Value| value.to_string();
     Ok(match array.data_type() {
@@ -231,8 +231,8 @@ fn texts<T: ArrowPrimitiveType>(array: &ArrayRef, show: impl Fn(T::Native) -> St
     Arc::new(array.iter().map(|value| value.map(&show)).collect::<StringViewArray>())
 }
 
-/// The shortest digits that read back as the same number, with an exponent from `digits` digits on. `shortest` is Rust's
-/// form with an exponent.
+/// Formats a float with the shortest digits that round-trip, using an exponent from `digits` digits on. `shortest` is
+/// Rust's scientific notation of it.
 fn float_text(value: f64, shortest: &str, digits: i32) -> String {
     if value.is_nan() {
         return "NaN".into();
@@ -281,7 +281,7 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
     }
 }
 
-/// Values of a type that is no text, as a column of it.
+/// Builds a column of a non-string type from values.
 fn column_of(values: &[Option<Value>], ty: ColumnType) -> DfResult<ArrayRef> {
     use ColumnType as T;
     let integers = values.iter().map(|value| match value {
@@ -320,7 +320,7 @@ fn column_of(values: &[Option<Value>], ty: ColumnType) -> DfResult<ArrayRef> {
 fn as_text(text: &str, ty: ColumnType, is_padded: bool) -> DfResult<String> {
     let text = if is_padded { text.trim_end_matches(' ') } else { text };
     Ok(match ty {
-        // CAST cuts, unlike storing.
+        // CAST truncates, whereas storing a value fails.
         ColumnType::Varchar { length } => text.chars().take(length as usize).collect(),
         ColumnType::Char { length } => {
             let cut: String = text.chars().take(length as usize).collect();
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn types_are_read_as_they_are_written() {
+    fn type_names_round_trip() {
         for ty in [
             ColumnType::Text,
             ColumnType::Integer,

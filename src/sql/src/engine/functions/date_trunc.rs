@@ -1,4 +1,4 @@
-//! `date_trunc(unit, value)`: the engine's own counts in nanoseconds, which end in 2262.
+//! `date_trunc(unit, value)`. DataFusion's own computes in nanoseconds, which overflow in 2262.
 
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
@@ -41,7 +41,7 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     }
 }
 
-/// What is cut off.
+/// The unit to truncate to.
 #[derive(Clone, Copy)]
 enum Unit {
     Micros(i64),
@@ -71,7 +71,7 @@ fn unit_of(name: &str) -> DfResult<Unit> {
     })
 }
 
-/// The first timestamp of the unit that a timestamp is in; None past the ends of time.
+/// Truncates a timestamp to the start of its unit; None on overflow.
 fn first_of(micros: i64, unit: Unit) -> Option<i64> {
     let (year, month, _) = civil_from_days(micros.div_euclid(DAY));
     let first = |year: i64, month: i64| days_from_civil(year, month, 1).checked_mul(DAY);
@@ -102,7 +102,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
                     unit @ Unit::Micros(length) if length < DAY => {
                         first_of(at, unit).map(Some).ok_or_else(out_of_range)
                     }
-                    _ => Err(wrong_value(format!("a time has no unit \"{name}\" to be cut to"))),
+                    _ => Err(wrong_value(format!("a time cannot be truncated to unit \"{name}\""))),
                 },
                 _ => Ok(None),
             });
@@ -126,7 +126,7 @@ mod tests {
     use model::temporal::{format_timestamp, parse_timestamp};
 
     #[test]
-    fn moments_are_cut_to_units() {
+    fn timestamps_are_truncated_to_units() {
         let at = parse_timestamp("1523-05-17 15:05:06.007008").unwrap();
         for (unit, first) in [
             ("milliseconds", "1523-05-17 15:05:06.007"),

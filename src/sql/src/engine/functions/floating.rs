@@ -1,10 +1,10 @@
 //! Aggregates over floats: sums, averages, variances and standard deviations.
 //!
-//! The engine's own give infinity where finite numbers overflow, and 0 as the variance of an infinity. Over a frame that moves
-//! they subtract what leaves it, so that of 1e20 and 1 nothing is left, and a NaN stays for ever. Here nothing is ever subtracted.
+//! DataFusion's own give infinity when finite numbers overflow, and 0 as the variance of an infinity. Over a sliding
+//! frame they subtract the values that leave, so 1e20 + 1 - 1e20 gives 0, and a NaN stays forever. These never
+//! subtract.
 //!
-//! A partial state is the number of values, their sum, and the sum of the squares of their distances from the average (Youngs
-//! and Cramer 1971).
+//! A partial state is the count, the sum, and the sum of squared deviations from the mean (Youngs and Cramer 1971).
 
 use crate::engine::functions::out_of_range;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array};
@@ -42,7 +42,7 @@ impl Kind {
         !matches!(self, Kind::Sum | Kind::Average)
     }
 
-    /// Errors: `ValueOutOfRange` where finite values gave infinity.
+    /// Errors: `ValueOutOfRange` if finite values overflowed to infinity.
     fn result(self, of: Moments) -> DfResult<Option<f64>> {
         let count = of.count as f64;
         let variance = |of_sample: bool| {
@@ -63,7 +63,7 @@ impl Kind {
     }
 }
 
-/// What is known of some values. `squares` is NaN once one of them is no finite number.
+/// The count, sum and sum of squared deviations of some values. `squares` is NaN once a value is not finite.
 #[derive(Clone, Copy, Debug, Default)]
 struct Moments {
     count: i64,
@@ -172,12 +172,12 @@ impl Accumulator for Running {
     }
 }
 
-/// A frame that moves, in two parts: values that came since the older part was made, and of the older part what is known of
-/// each value with all behind it.
+/// A sliding frame as a queue of two stacks. `newest` holds the values added since `oldest` was built. `oldest` holds,
+/// for each older value, the state of that value and all later ones in the stack.
 #[derive(Debug)]
 struct Sliding {
     kind: Kind,
-    /// The last one begins with the first value of the frame.
+    /// The last element starts at the first value of the frame.
     oldest: Vec<Moments>,
     newest: Vec<f64>,
     of_newest: Moments,
@@ -201,12 +201,12 @@ impl Accumulator for Sliding {
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for _ in 0..values[0].len() - values[0].null_count() {
             if self.oldest.is_empty() {
-                let mut behind = Moments::default();
+                let mut suffix = Moments::default();
                 for value in self.newest.drain(..).rev() {
                     let mut one = Moments::default();
                     one.add(value, self.kind.has_squares());
-                    behind = one.with(behind, self.kind.has_squares());
-                    self.oldest.push(behind);
+                    suffix = one.with(suffix, self.kind.has_squares());
+                    self.oldest.push(suffix);
                 }
                 self.of_newest = Moments::default();
             }
@@ -294,7 +294,7 @@ impl GroupsAccumulator for Groups {
     }
 }
 
-/// `var_samp`, `var_pop`, `stddev_samp` or `stddev_pop`, in place of the engine's, which has DISTINCT.
+/// Our `var_samp`, `var_pop`, `stddev_samp` or `stddev_pop`. DISTINCT is delegated to DataFusion's.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Spread {
     kind: Kind,
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn finite_numbers_give_no_infinity() {
+    fn overflow_of_finite_numbers_is_an_error() {
         assert_eq!(of(Kind::Sum, &[1e308, 1e308]), "error");
         assert_eq!(of(Kind::Average, &[1e308, 1e308]), "error");
         assert_eq!(of(VARIANCE, &[1e200, -1e200]), "error");
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_a_frame_leaves_nothing_behind() {
+    fn values_that_left_a_frame_do_not_affect_its_result() {
         let values = [1e20, 1.0, 2.0, f64::NAN, 5.0, 1.0, 3.0, f64::INFINITY, 4.0, 8.0];
         for kind in [Kind::Sum, Kind::Average, VARIANCE] {
             for width in 1..=4 {

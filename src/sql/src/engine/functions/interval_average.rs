@@ -1,4 +1,4 @@
-//! AVG of intervals, which the engine does not have: their sum, divided as `interval / number` is.
+//! AVG of intervals, which DataFusion lacks: their sum, divided as in `interval / number`.
 
 use crate::engine::functions::{out_of_range, temporal};
 use datafusion::arrow::array::{ArrayRef, AsArray};

@@ -1,4 +1,4 @@
-//! Intervals as texts: read and shown as PostgreSQL does. The engine's own reader takes a number alone for months.
+//! Parses and prints intervals as PostgreSQL does. DataFusion's parser reads a number without a unit as months.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, call, is_text, nullable, wrong_types};
@@ -25,7 +25,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![READ.clone()]
 }
 
-/// A text as an interval.
+/// Builds an expression that parses a string as an interval.
 pub fn read(text: Expr) -> Expr {
     call(READ.clone(), vec![text])
 }
@@ -36,7 +36,7 @@ fn read_all(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(intervals.collect::<DfResult<IntervalMonthDayNanoArray>>()?))
 }
 
-/// What a number in an interval counts.
+/// The unit of a number in an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Microsecond,
@@ -54,7 +54,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// The unit of a word, however it is shortened.
+    /// Parses the name of a unit or its abbreviation.
     pub fn named(word: &str) -> Option<Self> {
         Some(match word.to_ascii_lowercase().as_str() {
             "us" | "usec" | "usecs" | "microsecond" | "microseconds" => Unit::Microsecond,
@@ -73,7 +73,7 @@ impl Unit {
         })
     }
 
-    /// Microseconds of the units below a day.
+    /// Returns the length in microseconds of a unit below a day.
     fn micros(self) -> Option<i64> {
         Some(match self {
             Unit::Microsecond => 1,
@@ -86,7 +86,7 @@ impl Unit {
     }
 }
 
-/// An interval on its way out of a text.
+/// The parts of an interval that have been parsed so far.
 #[derive(Default)]
 struct Sum {
     months: i64,
@@ -95,7 +95,7 @@ struct Sum {
 }
 
 impl Sum {
-    /// Adds a number of units; a fraction goes to the next smaller ones.
+    /// Adds a number of units. A fraction is carried into the smaller units.
     fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Option<()> {
         if let Some(micros) = unit.micros() {
             self.micros = self.micros.checked_add(whole.checked_mul(micros)?)?;
@@ -141,7 +141,7 @@ impl Sum {
     }
 }
 
-/// Reads `1 year 2 days 03:04:05.5`, `1-2`, `2h30m`, `P1Y2DT3H`; a number without a unit counts `unit`s.
+/// Parses `1 year 2 days 03:04:05.5`, `1-2`, `2h30m`, `P1Y2DT3H`. A number without a unit is in `unit`.
 ///
 /// Errors: `WrongType`.
 pub fn parse(text: &str, unit: Unit) -> model::Result<IntervalMonthDayNano> {
@@ -151,7 +151,8 @@ pub fn parse(text: &str, unit: Unit) -> model::Result<IntervalMonthDayNano> {
     };
     parsed.ok_or_else(|| {
         let text: String = text.chars().take(60).collect();
-        Error::new(Code::WrongType, format!("\"{text}\" is no interval")).with_hint("write it as '1 day 02:30:00'")
+        Error::new(Code::WrongType, format!("\"{text}\" is not a valid interval"))
+            .with_hint("write it as '1 day 02:30:00'")
     })
 }
 
@@ -165,27 +166,27 @@ fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
         if rest.eq_ignore_ascii_case("ago") {
             return sum.interval(-1);
         }
-        let (number, behind) = Number::split(rest)?;
+        let (number, tail) = Number::split(rest)?;
         let is_letter = |c: char| c.is_ascii_alphabetic();
-        let word_ends = behind.find(|c| !is_letter(c)).unwrap_or(behind.len());
-        let (word, behind_word) = behind.split_at(word_ends);
+        let word_ends = tail.find(|c| !is_letter(c)).unwrap_or(tail.len());
+        let (word, after_word) = tail.split_at(word_ends);
         rest = match Unit::named(word) {
             _ if number.clock.contains([':', '-']) => {
                 number.add_clock(&mut sum)?;
-                behind
+                tail
             }
             Some(unit) => {
                 number.add(&mut sum, unit)?;
-                behind_word
+                after_word
             }
             None if !word.is_empty() => return None,
             // `1 02:30` is a day and a time.
             None => {
-                number.add(&mut sum, if behind.is_empty() { unit } else { Unit::Day })?;
-                if !behind.is_empty() && !Number::split(behind)?.0.clock.contains(':') {
+                number.add(&mut sum, if tail.is_empty() { unit } else { Unit::Day })?;
+                if !tail.is_empty() && !Number::split(tail)?.0.clock.contains(':') {
                     return None;
                 }
-                behind
+                tail
             }
         }
         .trim_start_matches([' ', ',', '\t', '\n']);
@@ -193,7 +194,7 @@ fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
     sum.interval(1)
 }
 
-/// `1Y2M3DT4H5M6.5S`, of ISO 8601.
+/// Parses the ISO 8601 form `1Y2M3DT4H5M6.5S`.
 fn with_designators(text: &str) -> Option<IntervalMonthDayNano> {
     let mut sum = Sum::default();
     let (mut rest, mut is_time) = (text, false);
@@ -201,8 +202,8 @@ fn with_designators(text: &str) -> Option<IntervalMonthDayNano> {
         if let Some(time) = rest.strip_prefix('T').filter(|time| !is_time && !time.is_empty()) {
             (rest, is_time) = (time, true);
         }
-        let (number, behind) = Number::split(rest)?;
-        let unit = match (behind.chars().next()?, is_time) {
+        let (number, tail) = Number::split(rest)?;
+        let unit = match (tail.chars().next()?, is_time) {
             ('Y', false) => Unit::Year,
             ('M', false) => Unit::Month,
             ('W', false) => Unit::Week,
@@ -213,7 +214,7 @@ fn with_designators(text: &str) -> Option<IntervalMonthDayNano> {
             _ => return None,
         };
         number.add(&mut sum, unit)?;
-        rest = &behind[1..];
+        rest = &tail[1..];
     }
     if text.is_empty() { None } else { sum.interval(1) }
 }
@@ -225,7 +226,7 @@ struct Number<'a> {
 }
 
 impl<'a> Number<'a> {
-    /// The number that a text begins with, and what is behind it and the blanks that follow.
+    /// Splits off the number at the start of a string. Also returns the rest, without leading spaces.
     fn split(text: &'a str) -> Option<(Self, &'a str)> {
         let (sign, digits) = match text.strip_prefix('-') {
             Some(rest) => (-1, rest),
@@ -234,9 +235,9 @@ impl<'a> Number<'a> {
         let digits = digits.trim_start();
         let is_part = |c: char| c.is_ascii_digit() || matches!(c, '.' | ':' | '-');
         let end = digits.find(|c| !is_part(c)).unwrap_or(digits.len());
-        let (clock, behind) = digits.split_at(end);
+        let (clock, tail) = digits.split_at(end);
         let is_number = clock.starts_with(|c: char| c.is_ascii_digit() || c == '.');
-        is_number.then(|| (Number { sign, clock }, behind.trim_start()))
+        is_number.then(|| (Number { sign, clock }, tail.trim_start()))
     }
 
     fn add(&self, sum: &mut Sum, unit: Unit) -> Option<()> {
@@ -250,7 +251,7 @@ impl<'a> Number<'a> {
         sum.add(whole * self.sign, fraction * self.sign as f64, unit)
     }
 
-    /// `hours:minutes[:seconds]`, `minutes:seconds.fraction` or `years-months`.
+    /// Adds `hours:minutes[:seconds]`, `minutes:seconds.fraction` or `years-months`.
     fn add_clock(&self, sum: &mut Sum) -> Option<()> {
         let part = |clock| Number { sign: self.sign, clock };
         if let Some((years, months)) = self.clock.split_once('-') {
@@ -277,7 +278,7 @@ impl<'a> Number<'a> {
     }
 }
 
-/// An interval as PostgreSQL prints it: `1 year 2 mons 3 days 04:05:06.5`.
+/// Formats an interval as PostgreSQL prints it: `1 year 2 mons 3 days 04:05:06.5`.
 pub fn interval_text(by: IntervalMonthDayNano) -> String {
     let (mut out, mut was_negative) = (String::new(), false);
     let mut unit = |value: i64, name: &str| {

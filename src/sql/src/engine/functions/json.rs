@@ -1,4 +1,5 @@
-//! JSON in texts: `->`, `->>` and a few functions, on the text itself, of which parts are cut out as they were written.
+//! `->`, `->>` and other functions that read JSON. They work on the JSON text, and return its parts as they were
+//! written.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types};
@@ -15,7 +16,7 @@ use sqlparser::ast::BinaryOperator;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
-/// How many arguments a function may have, as in PostgreSQL.
+/// The maximum number of arguments of a function, as in PostgreSQL.
 const ARGS_MAX: usize = 100;
 
 static PART: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Function::new("json_part", coerce_part, json, part).udf());
@@ -46,7 +47,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// `->` and `->>` with a text or a number on the right.
+/// Plans `->` and `->>` with a string or an integer on the right.
 pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
     let function = match expr.op {
         BinaryOperator::Arrow => &PART,
@@ -57,7 +58,7 @@ pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<E
         .then(|| call(Arc::clone(function), vec![expr.left.clone(), expr.right.clone()]))
 }
 
-/// Refuses PostgreSQL's other operators of JSON by name.
+/// Rejects PostgreSQL's other JSON operators with a clear message.
 ///
 /// Errors: `Unsupported`.
 pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, schema: &DFSchema) -> DfResult<()> {
@@ -65,7 +66,7 @@ pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, s
     let is_json = |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| mark_of(&field) == Some(ColumnType::Json));
     let is_of_json = match expr.op {
         O::HashArrow | O::HashLongArrow => true,
-        // Arrays have these two.
+        // These two are supported for arrays.
         O::AtArrow | O::ArrowAt => left.is_string() && right.is_string(),
         O::Minus => is_json(&expr.left),
         _ => false,
@@ -74,10 +75,10 @@ pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, s
         return Ok(());
     }
     let error = Error::new(Code::Unsupported, format!("the operator {} is not supported for JSON", expr.op));
-    Err(wrap(error.with_hint("there are -> and ->>, json_extract_path and json_build_object")))
+    Err(wrap(error.with_hint("use ->, ->>, json_extract_path or json_build_object")))
 }
 
-/// As many texts as there are arguments.
+/// Coerces all arguments to strings.
 fn texts(types: &[DataType], taken: RangeInclusive<usize>, name: &str) -> DfResult<Vec<DataType>> {
     if taken.contains(&types.len()) { Ok(vec![DataType::Utf8View; types.len()]) } else { wrong_types(name) }
 }
@@ -170,7 +171,7 @@ fn array_length(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef>
         let mut count = 0;
         match items(text, &mut |_| count += 1) {
             Some(()) => Ok(Some(count)),
-            None => Err(crate::engine::functions::wrong_value("json_array_length of what is no JSON array")),
+            None => Err(crate::engine::functions::wrong_value("the argument of json_array_length is not a JSON array")),
         }
     });
     let lengths = lengths.collect::<DfResult<Int64Array>>()?;

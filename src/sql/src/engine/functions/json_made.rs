@@ -1,6 +1,6 @@
-//! JSON out of values: objects, arrays, and what `json_agg` and `json_object_agg` make of many rows.
+//! Functions that build JSON from values: objects, arrays, `json_agg` and `json_object_agg`.
 //!
-//! The aggregates are lists of `json_value` and `json_member`, which `json_joined` and `json_object` put together.
+//! The aggregates collect lists of `json_value` and `json_member`, which `json_joined` and `json_object_of` then join.
 
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, each_row, nullable, wrong_types, wrong_value};
@@ -17,28 +17,28 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The parts of which the aggregates are made.
+/// The internal functions that the aggregates are rewritten to.
 pub const VALUE: &str = "json_value";
 pub const MEMBER: &str = "json_member";
 pub const JOINED: &str = "json_joined";
 pub const OBJECT: &str = "json_object_of";
 
-/// JSON as an argument of these functions. It has a type of its own, which no other argument has: the mark of a field is lost
-/// when a plan goes to another instance.
+/// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
+/// lost when a plan is sent to another instance.
 const JSON: DataType = DataType::LargeUtf8;
 
-/// Whether the arguments of a function become parts of JSON.
+/// Whether a function converts its arguments to JSON.
 pub fn takes_values(function: &str) -> bool {
     ["to_json", "json_build_array", "json_build_object", VALUE, MEMBER].contains(&function)
 }
 
-/// An argument of such a function, told apart from texts if it is JSON already.
+/// Prepares an argument of such a function, so that JSON can be distinguished from plain strings.
 pub fn argument(value: Expr, schema: &DFSchema) -> Expr {
-    let is_told = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
+    let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {
-        Ok((_, field)) if !is_told && mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
+        Ok((_, field)) if !is_cast_to_json && mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
         // `string_agg` has this type as well.
-        Ok((_, field)) if !is_told && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
+        Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
         _ => value,
     }
 }
@@ -82,7 +82,7 @@ fn list(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// A text as a string of JSON.
+/// Writes a JSON string, with quotes and escapes.
 fn write_string(text: &str, out: &mut String) {
     out.push('"');
     for c in text.chars() {
@@ -95,7 +95,7 @@ fn write_string(text: &str, out: &mut String) {
             '\u{8}' => out.push_str("\\b"),
             '\u{c}' => out.push_str("\\f"),
             c if c < ' ' => {
-                // Writing to a text does not fail.
+                // Writing to a String cannot fail.
                 let _ = write!(out, "\\u{:04x}", u32::from(c));
             }
             c => out.push(c),
@@ -107,7 +107,7 @@ fn write_string(text: &str, out: &mut String) {
 /// Writes the value of a row.
 type Writer = Box<dyn Fn(usize, &mut String)>;
 
-/// How the values of a column are written; its field says whether texts are JSON already.
+/// Returns the writer for a column's values. Its field says whether strings are already JSON.
 fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
     let ty = array.data_type();
     let with_nulls = |array: ArrayRef, write: Writer| -> Writer {
@@ -129,14 +129,15 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
     }
     let is_number = ty.is_numeric();
     let is_plain = matches!(*ty, DataType::Boolean | JSON) || mark_of(field) == Some(ColumnType::Json);
-    let (is_moment, has_zone) = (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
+    let (is_timestamp, has_zone) =
+        (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
     let texts = cast(&to_text(array)?, &DataType::Utf8View)?;
     let write = move |row: usize, out: &mut String| {
         let text = texts.as_string_view().value(row);
-        // NaN and infinity are no numbers of JSON.
+        // JSON has no numbers for NaN and infinity.
         if is_plain || (is_number && text.ends_with(|c: char| c.is_ascii_digit())) {
             out.push_str(text);
-        } else if is_moment {
+        } else if is_timestamp {
             write_string(&(text.replacen(' ', "T", 1) + if has_zone { ":00" } else { "" }), out);
         } else {
             write_string(text, out);
@@ -149,19 +150,19 @@ fn writers(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<Vec<Writer>
     args.iter().zip(&call.arg_fields).map(|(arg, field)| writer(arg, field)).collect()
 }
 
-/// Calls `write` for each row, NULLs or not.
+/// Builds a string column by calling `write` for each row, including rows with NULLs.
 fn rows(
     args: &[ArrayRef],
     call: &ScalarFunctionArgs,
     write: impl Fn(usize, &mut String) -> DfResult<()>,
 ) -> DfResult<ArrayRef> {
     let count = args.first().map_or(call.number_rows, |arg| arg.len());
-    let (mut texts, mut made) = (Texts::new(count), String::new());
+    let (mut texts, mut buffer) = (Texts::new(count), String::new());
     for row in 0..count {
-        made.clear();
-        write(row, &mut made)?;
-        texts.reserve(made.len())?;
-        texts.made.append_value(&made);
+        buffer.clear();
+        write(row, &mut buffer)?;
+        texts.reserve(buffer.len())?;
+        texts.made.append_value(&buffer);
     }
     Ok(texts.finish())
 }
@@ -195,10 +196,10 @@ fn build_array(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRe
     })
 }
 
-/// Writes names and values in turn.
+/// Writes alternating keys and values.
 fn write_members(args: &[ArrayRef], call: &ScalarFunctionArgs, around: [&str; 2]) -> DfResult<ArrayRef> {
     if !args.len().is_multiple_of(2) {
-        return Err(wrong_value("an object of JSON takes a value for each name"));
+        return Err(wrong_value("a JSON object requires a value for each key"));
     }
     let writers = writers(args, call)?;
     let names = args.iter().step_by(2).map(|name| Ok(cast(&to_text(name)?, &DataType::Utf8View)?));
@@ -207,7 +208,7 @@ fn write_members(args: &[ArrayRef], call: &ScalarFunctionArgs, around: [&str; 2]
         out.push_str(around[0]);
         for (at, name) in names.iter().enumerate() {
             if name.is_null(row) {
-                return Err(wrong_value("a name in an object of JSON is not NULL"));
+                return Err(wrong_value("a key of a JSON object cannot be NULL"));
             }
             out.push_str(if at > 0 { ", " } else { "" });
             write_string(name.as_string_view().value(row), out);

@@ -1,4 +1,4 @@
-//! Of a list in order, what aggregates with WITHIN GROUP ask for: `percentile_disc` and `mode`.
+//! The ordered-set aggregates `percentile_disc` and `mode`, computed from a sorted list of the group's values.
 
 use crate::engine::functions::{Function, nullable, wrong_types, wrong_value};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
@@ -9,7 +9,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use std::sync::Arc;
 
-/// The parts of which the aggregates are made.
+/// The internal functions that the aggregates are rewritten to.
 pub const AT_FRACTION: &str = "value_at_fraction";
 pub const MOST_FREQUENT: &str = "most_frequent";
 
@@ -36,7 +36,7 @@ fn one_list(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// The elements as they are, with what marks their type.
+/// Returns the field of a list's elements, with their type mark.
 fn element(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     match args.arg_fields.first().map(|list| list.data_type()) {
         Some(DataType::List(item)) => Ok(nullable(item.data_type().clone()).with_metadata(item.metadata().clone())),
@@ -44,10 +44,10 @@ fn element(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     }
 }
 
-/// The places of the elements that `choose` picks for each row, out of those that are not NULL.
+/// Returns for each row the element whose position `choose` picks among those of the non-NULL elements.
 fn chosen(args: &[ArrayRef], mut choose: impl FnMut(usize, &[u32]) -> DfResult<Option<u32>>) -> DfResult<ArrayRef> {
     let list = args[0].as_list::<i32>();
-    let places = (0..list.len()).map(|row| {
+    let positions = (0..list.len()).map(|row| {
         if list.is_null(row) {
             return Ok(None);
         }
@@ -55,11 +55,11 @@ fn chosen(args: &[ArrayRef], mut choose: impl FnMut(usize, &[u32]) -> DfResult<O
         let known: Vec<u32> = (first as u32..end as u32).filter(|at| list.values().is_valid(*at as usize)).collect();
         if known.is_empty() { Ok(None) } else { choose(row, &known) }
     });
-    let places = places.collect::<DfResult<UInt32Array>>()?;
-    Ok(take(list.values(), &places, None)?)
+    let positions = positions.collect::<DfResult<UInt32Array>>()?;
+    Ok(take(list.values(), &positions, None)?)
 }
 
-/// The first element up to which at least this fraction of them lies.
+/// Returns the first element at or before which at least this fraction of the elements lies.
 fn at_fraction(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let fractions = args[1].as_primitive::<Float64Type>();
     chosen(args, |row, known| {
@@ -68,21 +68,21 @@ fn at_fraction(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
         }
         let fraction = fractions.value(row);
         if !(0.0..=1.0).contains(&fraction) {
-            return Err(wrong_value(format!("a fraction of percentile_disc is from 0 to 1, and not {fraction}")));
+            return Err(wrong_value(format!("the fraction of percentile_disc must be from 0 to 1, not {fraction}")));
         }
         let at = (fraction * known.len() as f64).ceil() as usize;
         Ok(known.get(at.saturating_sub(1)).copied())
     })
 }
 
-/// The element that comes most often, the first of several. Equal ones stand together.
+/// Returns the most frequent element, or the first of several. Equal elements are adjacent.
 fn most_frequent(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let values = args[0].as_list::<i32>().values().clone();
     let converter = RowConverter::new(vec![SortField::new(values.data_type().clone())])?;
     let rows = converter.convert_columns(&[values])?;
     chosen(args, |_, known| {
         let runs = known.chunk_by(|left, right| rows.row(*left as usize) == rows.row(*right as usize));
-        // The last of equal ones is the greatest to `max_by_key`.
+        // `max_by_key` returns the last of equal maxima, so iterate in reverse.
         Ok(runs.rev().max_by_key(|run| run.len()).map(|run| run[0]))
     })
 }

@@ -1,4 +1,5 @@
-//! Functions on texts whose results may be far longer than what they are made of.
+//! String functions whose results may be far longer than their arguments: `repeat`, `replace`, `lpad`, `rpad`. They
+//! check the size before allocating.
 
 use crate::engine::functions::{Function, each_row, is_text, text, wrong_types};
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
@@ -30,7 +31,7 @@ enum Side {
 
 const PAD: [Kind; 3] = [Kind::Text, Kind::Number, Kind::Text];
 
-/// At least `required` of the arguments.
+/// Coerces the arguments to `kinds`, of which the first `required` must be given.
 fn coerce(types: &[DataType], name: &str, kinds: &[Kind], required: usize) -> DfResult<Vec<DataType>> {
     let is_taken = |(ty, kind): (&DataType, &Kind)| match kind {
         Kind::Text => is_text(ty),
@@ -46,7 +47,7 @@ fn coerce(types: &[DataType], name: &str, kinds: &[Kind], required: usize) -> Df
     Ok(kinds[..types.len()].iter().map(wanted).collect())
 }
 
-/// A count of characters or of copies: below 0 is none.
+/// Reads a count of characters or of copies. A negative count is 0.
 fn count(arg: &ArrayRef, row: usize) -> usize {
     usize::try_from(arg.as_primitive::<Int64Type>().value(row)).unwrap_or(0)
 }
@@ -81,7 +82,7 @@ fn replace(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     })
 }
 
-/// Texts of exactly the given number of characters: cut at their end, or filled at one side.
+/// Truncates strings to exactly the given number of characters, or pads them on one side.
 fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
     let (padded, fills) = (args[0].as_string_view(), args.get(2).map(|fills| fills.as_string_view()));
     each_row(args, |row, texts| {
@@ -94,15 +95,15 @@ fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
             return Ok(());
         }
         let missing = if fill.is_empty() { 0 } else { wanted - text.chars().count() };
-        // A fill of one byte a character fills one; others are counted at their longest.
+        // Count each fill character at the size of the widest one.
         let widest = fill.chars().map(char::len_utf8).max().unwrap_or(0);
         texts.reserve(text.len().saturating_add(missing.saturating_mul(widest)))?;
         let filling = fill.chars().cycle().take(missing);
-        let made: String = match side {
+        let result: String = match side {
             Side::Left => filling.chain(text.chars()).collect(),
             Side::Right => text.chars().chain(filling).collect(),
         };
-        texts.made.append_value(made);
+        texts.made.append_value(result);
         Ok(())
     })
 }
@@ -119,11 +120,11 @@ mod tests {
 
     fn padded(text: &str, wanted: i64, fill: &str, side: Side) -> DfResult<String> {
         let args = [texts(&[text]), Arc::new(Int64Array::from(vec![wanted])) as ArrayRef, texts(&[fill])];
-        pad(&args, side).map(|made| made.as_string_view().value(0).to_owned())
+        pad(&args, side).map(|result| result.as_string_view().value(0).to_owned())
     }
 
     #[test]
-    fn texts_are_padded_and_cut_by_characters() {
+    fn strings_are_padded_and_truncated_by_characters() {
         assert_eq!(padded("é", 4, "xy", Side::Left).unwrap(), "xyxé");
         assert_eq!(padded("é", 4, "xÿ", Side::Right).unwrap(), "éxÿx");
         assert_eq!(padded("añb", 2, "x", Side::Left).unwrap(), "añ");
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_results_has_a_bound() {
+    fn the_total_size_of_results_is_limited() {
         let half = i64::try_from(BYTES_MAX / 2).unwrap();
         assert!(padded("a", half, "x", Side::Left).is_ok());
         for wanted in [half * 2 + 1, i64::MAX] {

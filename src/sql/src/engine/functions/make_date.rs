@@ -1,4 +1,4 @@
-//! `make_date(year, month, day)`: the engine's own counts a year 0, which no calendar has.
+//! `make_date(year, month, day)`. DataFusion's own accepts the year 0, which does not exist.
 
 use crate::engine::functions::{Function, nullable, wrong_types, wrong_value};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Date32Array};
@@ -31,7 +31,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(dates.collect::<DfResult<Date32Array>>()?))
 }
 
-/// Negative years are those before Christ.
+/// Returns the days since 1970 of a valid date. Negative years are BC.
 fn date(year: i64, month: i64, day: i64) -> Option<i32> {
     let counted = if year < 0 { year + 1 } else { year };
     if !(-4_713..=9_999).contains(&counted) || year == 0 || !(1..=12).contains(&month) || !(1..=31).contains(&day) {

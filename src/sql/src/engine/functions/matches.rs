@@ -1,5 +1,5 @@
-//! What regular expressions find in texts: `substring(text FROM pattern)`, `regexp_matches`, `regexp_split_to_array`,
-//! `regexp_count`, `regexp_instr`.
+//! Functions that search strings with regular expressions: `substring(text FROM pattern)`, `regexp_matches`,
+//! `regexp_split_to_array`, `regexp_count`, `regexp_instr`.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::regex::{Pattern, Patterns};
@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 /// `substring(text FROM pattern)`.
 pub const SUBSTRING: &str = "substring_by_pattern";
-/// `regexp_match`, of which the engine's own forgets groups that took no part.
+/// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
 pub const MATCH: &str = "first_match";
-/// The rows that `regexp_matches` gives, as an array.
+/// The function that returns the rows of `regexp_matches` as an array.
 pub const MATCHES: &str = "all_matches";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -39,7 +39,7 @@ fn array_of_texts() -> DataType {
     DataType::List(Arc::new(Field::new_list_field(DataType::Utf8View, true)))
 }
 
-/// A text, a pattern, and flags if there may be a third.
+/// Coerces a string, a pattern and, if `most` is 3, optional flags.
 fn texts(types: &[DataType], name: &str, most: usize) -> DfResult<Vec<DataType>> {
     match (2..=most).contains(&types.len()) && types.iter().all(is_text) {
         true => Ok(vec![DataType::Utf8View; types.len()]),
@@ -53,10 +53,10 @@ fn integer(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 
 const TEXT: DataType = DataType::Utf8View;
 const NUMBER: DataType = DataType::Int64;
-/// A text, a pattern, the character to begin at, and flags.
+/// The arguments of `regexp_count`: a string, a pattern, the start position, and flags.
 const COUNT_TYPES: [DataType; 4] = [TEXT, TEXT, NUMBER, TEXT];
 
-/// `wanted`, as many of them as there are `types`.
+/// Coerces the given arguments to a prefix of `wanted`.
 fn brought(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
     let fits = |(ty, wanted): (&DataType, &DataType)| match wanted {
         &TEXT => is_text(ty),
@@ -68,8 +68,8 @@ fn brought(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<
     }
 }
 
-/// Behind the pattern: the character to begin at, which match, 1 for the place behind it, flags, and which group. The third of
-/// them may be left out.
+/// Coerces the arguments of `regexp_instr`. After the pattern come the start position, the match number, the end option
+/// (1 for the position after the match; it may be omitted), flags, and the group.
 fn place_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
     let wanted: &[DataType] = match types.get(4) {
         Some(ty) if is_text(ty) && !ty.is_null() => &[TEXT, TEXT, NUMBER, NUMBER, TEXT, NUMBER],
@@ -78,7 +78,7 @@ fn place_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
     brought(types, wanted, "regexp_instr")
 }
 
-/// The groups of a match; all of it for a pattern without groups.
+/// Returns the groups of a match, or the whole match for a pattern without groups.
 fn groups<'a>(captures: &Captures<'a>) -> impl Iterator<Item = Option<&'a str>> {
     let first = usize::from(captures.len() > 1);
     (first..captures.len()).map(|group| captures.get(group).map(|found| found.as_str())).collect::<Vec<_>>().into_iter()
@@ -94,7 +94,7 @@ fn substring(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     })
 }
 
-/// Lists of texts, one a row; NULL where `fill` says that there is none.
+/// Builds one list of strings per row; NULL where `fill` returns false.
 fn lists(
     args: &[ArrayRef],
     mut fill: impl FnMut(usize, &mut StringViewBuilder) -> DfResult<bool>,
@@ -108,7 +108,7 @@ fn lists(
     Ok(lists.finish())
 }
 
-/// What `of` says of each row, with its text and pattern, and the byte to begin at; 0 behind the text's end.
+/// Calls `of` for each row with its pattern, string and start offset in bytes. A start past the end gives 0.
 fn each_number(
     args: &[ArrayRef],
     flags_at: usize,
@@ -120,7 +120,7 @@ fn each_number(
             return Ok(None);
         }
         let text = texts.value(row);
-        let first = positive(args, 2, row, "the character to begin at")?;
+        let first = positive(args, 2, row, "the start position")?;
         let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
         let pattern = patterns.of(row)?;
         let found = starts.into_iter().nth(first - 1).map_or(Ok(0), |from| of(row, pattern, text, from))?;
@@ -130,7 +130,7 @@ fn each_number(
     Ok(Arc::new(Int64Array::from(numbers)))
 }
 
-/// An argument that counts from 1, and is 1 when it is left out.
+/// Reads an argument that counts from 1, and defaults to 1.
 ///
 /// Errors: `ValueOutOfRange`.
 fn positive(args: &[ArrayRef], at: usize, row: usize, what: &str) -> DfResult<usize> {
@@ -138,7 +138,7 @@ fn positive(args: &[ArrayRef], at: usize, row: usize, what: &str) -> DfResult<us
     usize::try_from(value)
         .ok()
         .filter(|value| *value > 0)
-        .ok_or_else(|| wrap(Error::new(Code::ValueOutOfRange, format!("{what} is 1 or more, not {value}"))))
+        .ok_or_else(|| wrap(Error::new(Code::ValueOutOfRange, format!("{what} must be 1 or more, not {value}"))))
 }
 
 fn count(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
@@ -149,7 +149,7 @@ fn place(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let flags_at = if args.get(4).is_some_and(|arg| *arg.data_type() == TEXT) { 4 } else { 5 };
     let number = |at: usize, row: usize| args.get(at).map_or(0, |arg| arg.as_primitive::<Int64Type>().value(row));
     each_number(args, flags_at, |row, pattern, text, from| {
-        let which = positive(args, 3, row, "the number of a match")?;
+        let which = positive(args, 3, row, "the match number")?;
         let is_end = flags_at == 5 && number(4, row) != 0;
         let Some(captures) = pattern.matches(text, from).nth(which - 1) else { return Ok(0) };
         let Some(found) = usize::try_from(number(flags_at + 1, row)).ok().and_then(|group| captures.get(group)) else {
@@ -176,7 +176,7 @@ fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(lists(args, |row, parts| {
         let text = texts.value(row);
         let (mut begin, mut count) = (0, 0);
-        // A match of nothing at the begin, at the end or just behind another one parts nothing.
+        // An empty match at the start, at the end, or directly after another match does not split.
         for found in patterns.of(row)?.regex.find_iter(text) {
             if found.is_empty() && (found.start() == begin || found.start() == text.len()) {
                 continue;
@@ -190,7 +190,7 @@ fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     })?))
 }
 
-/// The first match only, unless the flag `g` asks for all.
+/// Returns only the first match, or all with the flag `g`.
 fn all_matches(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (texts, mut patterns): (&StringViewArray, _) = (args[0].as_string_view(), Patterns::new(args, 1));
     let mut size = Texts::new(0);

@@ -1,7 +1,8 @@
-//! Functions with PostgreSQL's semantics where the engine has none or others.
+//! Functions with PostgreSQL's semantics, where DataFusion lacks them or defines them differently.
 //!
-//! They travel in fragments by name, so every instance has all of them. A `Function` is plain data: what it takes, what it
-//! gives, and how it computes a batch. Users may call those that `crate::functions` lists, with what they do.
+//! Fragments refer to functions by name, so every instance registers all of them. A `Function` is plain data: its
+//! argument types, its result type, and the code that computes a batch. Users may call only those that
+//! `crate::functions` lists and documents.
 
 pub mod ages;
 pub mod arithmetic;
@@ -58,14 +59,14 @@ pub use temporal::length_of;
 use temporal::{date_part, plan as plan_temporal};
 pub use texts::{octets, trim_padding};
 
-/// A scalar function: the types its arguments are brought to, the field of its result, and its batches.
+/// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {
     name: &'static str,
     coerce: fn(&[DataType]) -> DfResult<Vec<DataType>>,
     returns: fn(&ReturnFieldArgs<'_>) -> DfResult<Field>,
     run: fn(&[ArrayRef], &ScalarFunctionArgs) -> DfResult<ArrayRef>,
     signature: Signature,
-    /// The sign of the operator that the function stands for.
+    /// The symbol of the operator that the function implements.
     sign: Option<&'static str>,
 }
 
@@ -79,7 +80,7 @@ impl Function {
         Self { name, coerce, returns, run, signature: Signature::user_defined(Volatility::Immutable), sign: None }
     }
 
-    /// A function that stands for an operator, and is NULL where one of its sides is.
+    /// Marks the function as the implementation of an operator. It is NULL if any operand is.
     fn operator(self, sign: &'static str) -> Self {
         Self { sign: Some(sign), ..self }
     }
@@ -91,7 +92,7 @@ impl Function {
     fn call(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let is_constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) && !args.args.is_empty();
         let rows = if is_constant { 1 } else { args.number_rows };
-        // Nothing has checked a call that was read from the plan of another instance.
+        // A call that was decoded from another instance's plan has not been type-checked.
         self.coerce_types(&args.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
         check_bounds(self.name, &args)?;
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
@@ -128,7 +129,7 @@ impl ScalarUDFImpl for Function {
         self.name
     }
 
-    /// An operator's own: names of columns must not change when it becomes a function.
+    /// Names an operator as written, so that column names do not change when it becomes a function.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
         Ok(match self.sign {
@@ -146,7 +147,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
-        // Functions share it, and it does not know which of them is called.
+        // Several functions share one `coerce`, which does not know the name to report.
         let written = if self.name == series::LIST { series::NAME } else { self.name };
         (self.coerce)(types).or_else(|_| wrong_types(written))
     }
@@ -167,7 +168,7 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-/// All scalar functions, for the session to know.
+/// Returns all our scalar functions, for registration in the session.
 pub fn scalars() -> Vec<Arc<ScalarUDF>> {
     [
         arithmetic::functions(),
@@ -200,7 +201,7 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
     .concat()
 }
 
-/// A condition as it is. Fragments from instances of earlier builds call it during an upgrade.
+/// Returns the identity function on conditions. Fragments from instances of earlier builds call it during an upgrade.
 fn one_way() -> Arc<ScalarUDF> {
     let coerce = |types: &[DataType]| if types.len() == 1 { Ok(types.to_vec()) } else { wrong_types("one_way") };
     Function::new("one_way", coerce, |_| Ok(nullable(DataType::Boolean)), |args, _| Ok(args[0].clone())).udf()
@@ -213,12 +214,12 @@ pub fn is_ours(name: &str) -> bool {
     NAMES.contains(name)
 }
 
-/// All aggregates, for the session to know.
+/// Returns all our aggregates, for registration in the session.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
     [sums::functions(), floating::functions(), sliding::functions(), windowed::functions()].concat()
 }
 
-/// Calls one of `scalars`; the engine's own error when there is none of the name.
+/// Builds a call of a function.
 fn call(function: Arc<ScalarUDF>, args: Vec<Expr>) -> Expr {
     function.call(args)
 }
@@ -231,23 +232,23 @@ fn wrong_value(message: impl Into<String>) -> DataFusionError {
     wrap(Error::new(Code::ValueOutOfRange, message))
 }
 
-/// The error of a call with arguments that the function does not take.
+/// Returns the error for a call with unsupported argument types.
 pub fn wrong_types<T>(name: &str) -> DfResult<T> {
     let message = format!("function \"{name}\" does not take values of these types");
     Err(wrap(Error::new(Code::WrongType, message)))
 }
 
-/// Texts, and what may be one.
+/// Whether a type is a string or an untyped NULL.
 fn is_text(ty: &DataType) -> bool {
     matches!(ty, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8 | DataType::Null)
 }
 
-/// The result of a function that gives a text.
+/// Returns the result field of a function that returns a string.
 fn text(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(DataType::Utf8View))
 }
 
-/// Calls `make` for each row without a NULL.
+/// Builds a string column by calling `make` for each row. A row with a NULL argument gives NULL.
 fn each_row(args: &[ArrayRef], mut make: impl FnMut(usize, &mut Texts) -> DfResult<()>) -> DfResult<ArrayRef> {
     let rows = args[0].len();
     let mut texts = Texts::new(rows);

@@ -1,4 +1,5 @@
-//! Mathematical functions on numbers: exact on integers and decimals, errors where the engine would give NaN or infinity.
+//! Mathematical functions. They are exact on integers and decimals, and fail where DataFusion's would give NaN or
+//! infinity.
 
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
 use crate::engine::types::one_zero;
@@ -51,7 +52,7 @@ fn is_number(ty: &DataType) -> bool {
     ty.is_numeric() || ty.is_null()
 }
 
-/// Numbers that are not stored in these widths come as the next one that is.
+/// Widens a numeric type that columns do not have to the next one that they do.
 fn number(ty: &DataType) -> DataType {
     match ty {
         DataType::Null => DataType::Float64,
@@ -104,7 +105,7 @@ fn one_or_two_doubles(types: &[DataType]) -> DfResult<Vec<DataType>> {
     doubles(types, &[1, 2])
 }
 
-/// Integers in the wider type, anything else as decimals.
+/// Coerces two integers to the wider type, and other numbers to a common decimal.
 fn two_integers(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [left, right] if left.is_integer() && right.is_integer() => {
@@ -121,7 +122,7 @@ fn two_integers(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Whole numbers keep their kind; decimals lose their digits after the point.
+/// Returns the result type of `ceil` and `floor`: a decimal gets scale 0, an integer becomes a double.
 fn whole(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(match args.arg_fields[0].data_type() {
         DataType::Decimal128(_, _) => DataType::Decimal128(38, 0),
@@ -130,7 +131,7 @@ fn whole(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     }))
 }
 
-/// Decimals get as many digits as asked for, when that is a constant.
+/// Returns the result type of `round` and `trunc`. A decimal gets the requested scale if that is a constant.
 fn with_digits(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let ty = args.arg_fields[0].data_type();
     let digits = match args.scalar_arguments.get(1) {
@@ -165,7 +166,7 @@ impl Rounding {
         })
     }
 
-    /// `value` divided by `unit`, which is positive.
+    /// Divides `value` by `unit`, which is positive, with this rounding.
     fn divided(self, value: i128, unit: i128) -> i128 {
         match self {
             Rounding::Up => value.div_euclid(unit) + i128::from(value.rem_euclid(unit) != 0),
@@ -223,7 +224,8 @@ fn round_by(args: &[ArrayRef], rounding: Rounding) -> DfResult<ArrayRef> {
     }
 }
 
-/// Decimals of `scale`, rounded to `digits` after the point, which may be negative; the result has `digits` or 0.
+/// Rounds decimals of `scale` to `digits` fractional digits, which may be negative. The result's scale is `digits` or
+/// 0.
 fn rounded(array: &ArrayRef, scale: i8, digits: i64, rounding: Rounding) -> DfResult<ArrayRef> {
     let drop = u32::try_from(i64::from(scale) - digits).unwrap_or(0);
     let unit = 10_i128.checked_pow(drop).ok_or_else(out_of_range)?;
@@ -258,7 +260,7 @@ fn round_to(args: &[ArrayRef], call: &ScalarFunctionArgs, rounding: Rounding) ->
             None => Ok(datafusion::arrow::array::new_null_array(call.return_type(), args[0].len())),
         };
     }
-    // As many digits for each row as it says, in the column's own scale.
+    // The number of digits varies by row, so the result keeps the column's scale.
     let values = args[0].as_primitive::<Decimal128Type>();
     let round = |(value, digits): (Option<i128>, Option<i64>)| {
         let (Some(value), Some(digits)) = (value, digits) else { return Ok(None) };
@@ -270,7 +272,7 @@ fn round_to(args: &[ArrayRef], call: &ScalarFunctionArgs, rounding: Rounding) ->
     Ok(Arc::new(values.with_precision_and_scale(38, *scale)?))
 }
 
-/// A result that is no number, or infinite, although the arguments were finite, is an error.
+/// Rejects a result that is NaN or infinite although the arguments were finite.
 fn sane(name: &str, result: f64, args: &[f64]) -> DfResult<f64> {
     if result.is_finite() || args.iter().any(|arg| !arg.is_finite()) {
         return Ok(one_zero(result));
@@ -315,7 +317,7 @@ fn whole_quotient(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     }))
 }
 
-/// The quotient without its fraction.
+/// Returns the quotient without its fraction.
 fn div(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let DataType::Decimal128(..) = args[0].data_type() else {
         return Ok(datafusion::arrow::compute::kernels::numeric::div(&args[0], &args[1])?);

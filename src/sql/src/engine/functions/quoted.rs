@@ -1,5 +1,5 @@
-//! Literal texts beside operators: `1 + '2'`, `is_open = 't'`. As in PostgreSQL, such a text is read as a value of the other
-//! side's type.
+//! String literals as operands of other types: `1 + '2'`, `is_open = 't'`. As in PostgreSQL, the literal is parsed as a
+//! value of the other operand's type.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::convert::convert_to;
@@ -12,7 +12,7 @@ use model::text::unreadable;
 use model::{ColumnType, Decimal};
 use sqlparser::ast::BinaryOperator;
 
-/// Gives the literal of an arithmetic operator its type; None where there is none, or two.
+/// Converts the string literal of a binary operator to the other side's type; None unless exactly one side is one.
 pub fn typed(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> DfResult<Option<RawBinaryExpr>> {
     Ok(match (text_of(&expr.left), text_of(&expr.right)) {
         (None, Some(text)) => like(text, left, &expr.op)?.map(|right| RawBinaryExpr {
@@ -36,7 +36,7 @@ fn text_of(expr: &Expr) -> Option<&str> {
     }
 }
 
-/// The text as a value that goes with one of a type.
+/// Converts a string to the type that the operator expects with an operand of type `other`.
 fn like(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Option<Expr>> {
     let is_minus = *op == BinaryOperator::Minus;
     Ok(match other {

@@ -1,4 +1,4 @@
-//! Values as parts of SQL texts, and texts with values in them: `format('%s of %I', 3, 'my table')`.
+//! `format` and the functions that quote values for SQL text: `format('%s of %I', 3, 'my table')`.
 
 use crate::engine::functions::{Function, each_row, text, wrong_types, wrong_value};
 use crate::engine::limits::bounds::Texts;
@@ -9,10 +9,10 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use std::sync::Arc;
 
-/// The width that a value may be filled to with spaces.
+/// The maximum width that a value may be padded to.
 const WIDTH_MAX: usize = 1 << 20;
 
-/// Words that are no names by themselves in PostgreSQL.
+/// The keywords that PostgreSQL quotes when they are used as identifiers.
 const RESERVED: &str = "all analyse analyze and any array as asc asymmetric authorization between bigint binary bit boolean both case \
     cast char character check coalesce collate collation column concurrently constraint create cross \
     current_catalog current_date current_role current_schema current_time current_timestamp current_user dec \
@@ -41,13 +41,13 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// Values of any types.
+/// Accepts arguments of any types.
 fn values(types: &[DataType], name: &str, count: std::ops::RangeInclusive<usize>) -> DfResult<Vec<DataType>> {
     let plain = |ty: &DataType| if ty.is_string() || ty.is_null() { DataType::Utf8View } else { ty.clone() };
     if count.contains(&types.len()) { Ok(types.iter().map(plain).collect()) } else { wrong_types(name) }
 }
 
-/// Values as texts, as PostgreSQL has them in other texts: booleans are letters.
+/// Converts values to strings as PostgreSQL's output functions do: booleans become `t` and `f`.
 fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
     if let Some(booleans) = array.as_boolean_opt() {
         let letter = |boolean: Option<bool>| boolean.map(|boolean| if boolean { "t" } else { "f" });
@@ -66,7 +66,7 @@ fn each(args: &[ArrayRef], write: fn(&str) -> String) -> DfResult<ArrayRef> {
     })
 }
 
-/// In quotes, unless it means the same without.
+/// Quotes an identifier if it needs quotes.
 fn name(text: &str) -> String {
     let mut chars = text.chars();
     let is_word = |c: char| c.is_ascii_lowercase() || c == '_';
@@ -93,9 +93,9 @@ fn quote_nullable(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRe
     Ok(texts.finish())
 }
 
-/// `%[place$][-][width]` and what it is: `s`, `I` or `L`.
+/// A format specifier: `%[position$][-][width]` and the type, `s`, `I` or `L`.
 struct Place<'a> {
-    /// The argument's number, from 1 on; None for the next one.
+    /// The argument's number, from 1; None for the next argument.
     argument: Option<usize>,
     is_left: bool,
     width: Width,
@@ -105,7 +105,7 @@ struct Place<'a> {
 
 enum Width {
     Of(usize),
-    /// The width that the next argument says, or the one at a place.
+    /// The width is given by the next argument, or by the one at a position.
     Argument(Option<usize>),
 }
 
@@ -124,11 +124,11 @@ fn take(text: &mut &str, sign: char) -> bool {
 }
 
 impl<'a> Place<'a> {
-    /// Reads what is behind a percent sign.
+    /// Parses the specifier after a percent sign.
     fn read(mut text: &'a str) -> Option<Self> {
         let (mut ahead, mut argument) = (text, None);
-        if let Some(place) = number(&mut ahead).filter(|_| ahead.starts_with('$')) {
-            (argument, text) = (Some(place), &ahead[1..]);
+        if let Some(position) = number(&mut ahead).filter(|_| ahead.starts_with('$')) {
+            (argument, text) = (Some(position), &ahead[1..]);
         }
         let is_left = take(&mut text, '-');
         let width = match take(&mut text, '*') {
@@ -145,41 +145,42 @@ fn format(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let columns: Vec<&StringViewArray> = columns.iter().map(|column| column.as_string_view()).collect();
     each_row(&args[..1], |row, texts| {
         let (mut template, mut out, mut last) = (columns[0].value(row), String::new(), 0);
-        let mut argument = |place: Option<usize>| {
-            last = place.unwrap_or(last + 1);
+        let mut argument = |position: Option<usize>| {
+            last = position.unwrap_or(last + 1);
             let column = columns.get(last).filter(|_| last > 0);
-            let column = column.ok_or_else(|| wrong_value("format has fewer values than its template asks for"))?;
+            let column = column.ok_or_else(|| wrong_value("too few arguments for format"))?;
             Ok::<_, datafusion::error::DataFusionError>(column.is_valid(row).then(|| column.value(row)))
         };
-        while let Some((before, behind)) = template.split_once('%') {
+        while let Some((before, tail)) = template.split_once('%') {
             out.push_str(before);
-            if let Some(rest) = behind.strip_prefix('%') {
+            if let Some(rest) = tail.strip_prefix('%') {
                 out.push('%');
                 template = rest;
                 continue;
             }
-            let place =
-                Place::read(behind).ok_or_else(|| wrong_value("a % in a template of format is %s, %I, %L or %%"))?;
-            template = place.rest;
-            let mut is_left = place.is_left;
-            let width = match place.width {
+            let specifier =
+                Place::read(tail).ok_or_else(|| wrong_value("a format specifier must be %s, %I, %L or %%"))?;
+            template = specifier.rest;
+            let mut is_left = specifier.is_left;
+            let width = match specifier.width {
                 Width::Of(width) => width,
                 Width::Argument(at) => {
-                    let width: i64 =
-                        argument(at)?.map_or(Ok(0), str::parse).map_err(|_| wrong_value("a width is a number"))?;
+                    let width: i64 = argument(at)?
+                        .map_or(Ok(0), str::parse)
+                        .map_err(|_| wrong_value("a format width must be an integer"))?;
                     is_left |= width < 0;
                     usize::try_from(width.unsigned_abs()).unwrap_or(usize::MAX)
                 }
             };
-            let value = match (argument(place.argument)?, place.kind) {
-                (None, 'I') => return Err(wrong_value("NULL is no name")),
+            let value = match (argument(specifier.argument)?, specifier.kind) {
+                (None, 'I') => return Err(wrong_value("NULL cannot be formatted as an identifier")),
                 (None, 'L') => "NULL".to_owned(),
                 (value, 'I') => name(value.unwrap_or_default()),
                 (value, 'L') => literal(value.unwrap_or_default()),
                 (value, _) => value.unwrap_or_default().to_owned(),
             };
             if width > WIDTH_MAX {
-                return Err(wrong_value(format!("a value is filled to {WIDTH_MAX} characters at most")));
+                return Err(wrong_value(format!("a format width must be at most {WIDTH_MAX}")));
             }
             let spaces = " ".repeat(width.saturating_sub(value.chars().count()));
             texts.reserve(value.len() + spaces.len())?;

@@ -1,4 +1,4 @@
-//! Window functions that count: the engine's return numbers without a sign, of which a difference wraps around.
+//! Ranking window functions that return BIGINT. DataFusion's return unsigned integers, whose differences wrap around.
 
 use crate::engine::limits::bounds::signed;
 use datafusion::arrow::array::ArrayRef;
@@ -20,12 +20,12 @@ const COUNTING: [&str; 4] = ["row_number", "rank", "dense_rank", "ntile"];
 
 static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| counting(&row_number_udwf()));
 
-/// The number of a row in its window.
+/// Builds a call of `row_number`.
 pub fn row_number() -> Expr {
     ROW_NUMBER.call(Vec::new())
 }
 
-/// A function of the engine, with a sign if it counts.
+/// Wraps a DataFusion window function to return a signed integer, if it is a ranking function.
 pub fn counting(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
     match COUNTING.contains(&function.name()) {
         true => Arc::new(Counting(function.clone()).into()),

@@ -24,13 +24,13 @@ fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// A part of what replaces a match.
+/// A part of a replacement string.
 enum Part<'a> {
     Text(&'a str),
     Group(usize),
 }
 
-/// A replacement's parts, as they are asked for. A backslash before anything else is itself.
+/// Parses a replacement string lazily. A backslash before any other character is literal.
 fn parts(replacement: &str) -> impl Iterator<Item = Part<'_>> {
     let mut left = replacement;
     std::iter::from_fn(move || {
@@ -50,7 +50,7 @@ fn parts(replacement: &str) -> impl Iterator<Item = Part<'_>> {
     })
 }
 
-/// The part's text in a match: that of a group that took no part is empty.
+/// Returns the text of a part for a match. A group that did not participate is empty.
 fn shown<'a>(part: &Part<'a>, captures: &Captures<'a>) -> &'a str {
     match part {
         Part::Text(text) => text,
@@ -67,7 +67,7 @@ pub struct Pattern {
 impl Pattern {
     /// Errors: `InvalidStatement`.
     fn new(pattern: &str, flags: &str) -> DfResult<Self> {
-        let unreadable = || Error::new(Code::InvalidStatement, "a regular expression, or its flags, can not be read");
+        let unreadable = || Error::new(Code::InvalidStatement, "invalid regular expression or flags");
         let (mut builder, mut is_global) = (RegexBuilder::new(pattern), false);
         builder.dot_matches_new_line(true);
         for flag in flags.chars() {
@@ -85,14 +85,14 @@ impl Pattern {
         Ok(Self { regex, is_global })
     }
 
-    /// All matches from a byte of the text on, also one of nothing right behind another.
+    /// Returns all matches from a byte offset on, including an empty match directly after another.
     pub fn matches<'a>(&self, text: &'a str, from: usize) -> impl Iterator<Item = Captures<'a>> {
         let mut at = Some(from);
         std::iter::from_fn(move || {
             let captures = self.regex.captures_at(text, at?)?;
             let whole = captures.get_match();
             at = match text[whole.end()..].chars().next() {
-                // After a match of nothing, the next one begins a character later.
+                // After an empty match, the next one begins a character later.
                 Some(next) if whole.is_empty() => Some(whole.end() + next.len_utf8()),
                 None if whole.is_empty() => None,
                 _ => Some(whole.end()),
@@ -102,25 +102,25 @@ impl Pattern {
     }
 
     fn replace(&self, text: &str, replacement: &str, texts: &mut Texts) -> DfResult<()> {
-        let (mut made, mut copied) = (String::new(), 0);
+        let (mut result, mut copied) = (String::new(), 0);
         texts.reserve(text.len())?;
         for captures in self.matches(text, 0).take(if self.is_global { usize::MAX } else { 1 }) {
             let whole = captures.get_match();
             texts.reserve(parts(replacement).map(|part| shown(&part, &captures).len()).sum())?;
-            made.push_str(&text[copied..whole.start()]);
-            made.extend(parts(replacement).map(|part| shown(&part, &captures)));
+            result.push_str(&text[copied..whole.start()]);
+            result.extend(parts(replacement).map(|part| shown(&part, &captures)));
             copied = whole.end();
         }
-        made.push_str(&text[copied..]);
-        texts.made.append_value(made);
+        result.push_str(&text[copied..]);
+        texts.made.append_value(result);
         Ok(())
     }
 }
 
-/// How many regular expressions of a batch are kept.
+/// The maximum number of compiled regular expressions that are cached for a batch.
 const KEPT_MAX: usize = 64;
 
-/// The regular expressions of a batch, each made once.
+/// A cache of the compiled regular expressions of a batch.
 pub struct Patterns<'a> {
     patterns: &'a StringViewArray,
     flags: Option<&'a StringViewArray>,
@@ -128,7 +128,7 @@ pub struct Patterns<'a> {
 }
 
 impl<'a> Patterns<'a> {
-    /// The regular expressions of an argument, with the flags of the next one.
+    /// Takes the patterns from the argument at `at`, and the flags from the next one.
     pub fn new(args: &'a [ArrayRef], at: usize) -> Self {
         Self::with_flags(args, at, at + 1)
     }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_names_groups() {
+    fn a_replacement_can_refer_to_groups() {
         assert_eq!(replaced("ab-cd", "(.)(.)", r"\2\1", "").unwrap(), "ba-cd");
         assert_eq!(replaced("ab-cd", "([a-z])([a-z])", r"\2\1", "g").unwrap(), "ba-dc");
         assert_eq!(replaced("ab", "b", r"<\&>", "").unwrap(), "a<b>");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn results_have_a_bound() {
+    fn the_size_of_results_is_limited() {
         let text = "a".repeat(1 << 10);
         let replacement = "x".repeat(BYTES_MAX >> 10);
         assert!(replaced(&text, "a", &replacement, "").is_ok());

@@ -1,4 +1,4 @@
-//! Rows as values: the one of a scalar subquery, and rows as texts.
+//! The single-row check of scalar subqueries, and the text form of row values.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arrays::letters;
@@ -30,18 +30,18 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![ONLY_ROW.clone()]
 }
 
-/// `value`, when `rows` is at most one; an error otherwise.
+/// Builds an expression that returns `value`, and fails if `rows` is more than one.
 pub fn only_row(value: Expr, rows: Expr) -> Expr {
     call(ONLY_ROW.clone(), vec![value, rows])
 }
 
-/// The error of a subquery that stands for a value and gives several.
+/// Returns the error for a scalar subquery with more than one row.
 pub fn several_rows() -> Error {
-    Error::new(Code::InvalidStatement, "a subquery that stands for a value gives more than one row")
+    Error::new(Code::InvalidStatement, "a scalar subquery returned more than one row")
         .with_hint("add LIMIT 1, or an aggregate")
 }
 
-/// Rows as PostgreSQL prints them: `(1,"a b",)`.
+/// Formats rows as PostgreSQL prints them: `(1,"a b",)`.
 pub fn shown(rows: &StructArray) -> DfResult<ArrayRef> {
     let columns = rows.columns().iter().map(|column| match column.as_boolean_opt() {
         Some(booleans) => Ok(letters(booleans)),

@@ -1,5 +1,5 @@
-//! Series of numbers, and of times a step apart: `generate_series`. In FROM it is a table (`engine::run::series`), in SELECT the elements
-//! of an array that is made here.
+//! `generate_series` of integers and timestamps. In FROM it is a table (`engine::run::series`); in SELECT it unnests an
+//! array that is built here.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::ages::moved;
@@ -20,7 +20,7 @@ use model::{Code, Error, Value};
 use std::sync::Arc;
 
 pub const NAME: &str = "generate_series";
-/// The name of the function that gives a series as an array.
+/// The name of the function that returns a series as an array.
 pub const LIST: &str = "series_as_array";
 
 const DAYS_PER_MONTH: i64 = 30;
@@ -36,7 +36,7 @@ enum Step {
     Interval(IntervalMonthDayNano),
 }
 
-/// A series from a number to another, both included, if the steps meet it. Times are microseconds.
+/// A non-empty series from `first` up to and including `last`. Timestamps are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Range {
     first: i64,
@@ -48,7 +48,7 @@ impl Range {
     fn new(first: i64, last: i64, step: Step) -> DfResult<Option<Self>> {
         let range = Self { first, last, step };
         if range.direction() == 0 {
-            return Err(wrap(Error::new(Code::Argument, format!("{NAME} takes no step of 0"))));
+            return Err(wrap(Error::new(Code::Argument, format!("the step of {NAME} cannot be 0"))));
         }
         Ok(Some(range).filter(|range| range.is_inside(first)))
     }
@@ -84,10 +84,10 @@ fn is_time(ty: &DataType) -> bool {
     matches!(ty, DataType::Timestamp(..) | DataType::Date32)
 }
 
-/// The type of a series between values of these types; None where there is none.
+/// Returns the element type of a series with these argument types; None if they are invalid.
 pub fn type_between(types: &[&DataType]) -> Option<DataType> {
     let [first, last, step @ ..] = types else { return None };
-    // A text is read as a value of the other end's type.
+    // A string is parsed as a value of the other bound's type.
     let (first, last) = (if first.is_string() { last } else { first }, if last.is_string() { first } else { last });
     let is_number = |ty: &DataType| ty.is_integer() || ty.is_null();
     match step {
@@ -97,7 +97,7 @@ pub fn type_between(types: &[&DataType]) -> Option<DataType> {
         }
         [step] if is_time(first) && is_time(last) => {
             let is_step = matches!(step, DataType::Interval(_) | DataType::Null) || step.is_string();
-            // Between dates there are timestamps, as in PostgreSQL.
+            // A series of dates gives timestamps, as in PostgreSQL.
             let zone = match (first, last) {
                 (DataType::Timestamp(_, None), DataType::Timestamp(_, None) | DataType::Date32)
                 | (DataType::Date32, DataType::Timestamp(_, None)) => None,
@@ -110,11 +110,11 @@ pub fn type_between(types: &[&DataType]) -> Option<DataType> {
 }
 
 pub fn wrong() -> datafusion::error::DataFusionError {
-    let message = format!("{NAME} takes two or three whole numbers that are the same for all rows");
+    let message = format!("{NAME} takes two or three constant integers");
     wrap(Error::new(Code::WrongType, message).with_hint("or two timestamps and an INTERVAL"))
 }
 
-/// The series between values; None where one of them is NULL, and for a series without numbers.
+/// Returns the series for these arguments; None if one is NULL, or if the series is empty.
 ///
 /// Errors: `WrongType`, `Argument` for a step of 0.
 pub fn between(values: &[ScalarValue]) -> DfResult<Option<Range>> {
@@ -138,7 +138,7 @@ pub fn between(values: &[ScalarValue]) -> DfResult<Option<Range>> {
     Range::new(number(&values[0])?, number(&values[1])?, step)
 }
 
-/// A value as a number of a series of type `ty`.
+/// Converts an argument to the integer representation of a series of type `ty`.
 fn number_of(value: &ScalarValue, ty: &DataType) -> DfResult<i64> {
     if let Some((text, ty)) = value.try_as_str().flatten().zip(column_type_of(ty)) {
         return match model::text::read(text, ty).map_err(wrap)? {
@@ -152,7 +152,7 @@ fn number_of(value: &ScalarValue, ty: &DataType) -> DfResult<i64> {
     }
 }
 
-/// Numbers as values of the type of a series.
+/// Converts integers to values of the series' type.
 pub fn as_type(numbers: Int64Array, ty: &DataType) -> ArrayRef {
     match ty {
         DataType::Timestamp(..) => {
@@ -187,7 +187,7 @@ fn lists(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let before = numbers.len();
         for number in between(&values)?.into_iter().flat_map(Range::numbers) {
             if numbers.len().is_power_of_two() {
-                // This many bytes again are made before the bound is checked again.
+                // Reserve for the next doubling, when the limit is checked again.
                 within_bounds(numbers.len() * size_of::<i64>())?;
             }
             numbers.push(number);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_series_ends_where_it_should() {
+    fn a_series_stops_at_its_bound_without_overflow() {
         assert_eq!(numbers(1, 3, 1), [1, 2, 3]);
         assert_eq!(numbers(1, 6, 2), [1, 3, 5]);
         assert_eq!(numbers(3, 1, -1), [3, 2, 1]);

@@ -1,8 +1,9 @@
-//! Aggregates over window frames that move, for those that can not take a value out of their state again.
+//! Sliding window frames for aggregates that cannot remove a value from their state.
 //!
-//! DataFusion refuses such frames for some of them. For the others it subtracts the rows that leave, so that `bit_xor` of a frame
-//! of NULLs is 0, and the statistics keep the rounding errors of earlier rows. Here a frame is a queue of two stacks, and its
-//! result is merged from two partial states: each row is aggregated twice at most, and nothing is subtracted.
+//! DataFusion rejects such frames for some aggregates. For the others it subtracts the rows that leave, so that
+//! `bit_xor` of a frame of NULLs is 0, and statistics keep the rounding errors of earlier rows. Here a frame is a queue
+//! of two stacks, and its result is merged from two partial states. Each row is aggregated at most twice, and nothing
+//! is subtracted.
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
@@ -14,7 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
-/// The beginnings of their names. All have a state of a fixed size, and do not depend on the order of their rows.
+/// The name prefixes of these aggregates. All have a state of fixed size, and do not depend on the order of rows.
 const FAMILIES: [&str; 5] = ["bit_", "bool_", "corr", "covar_", "regr_"];
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
@@ -23,7 +24,7 @@ pub fn functions() -> Vec<Arc<AggregateUDF>> {
     chosen.map(|inner| Arc::new(AggregateUDF::from(Sliding { inner }))).collect()
 }
 
-/// One of DataFusion's aggregates, with another accumulator for moving frames.
+/// A DataFusion aggregate with our accumulator for sliding frames.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Sliding {
     inner: Arc<AggregateUDF>,
@@ -67,7 +68,7 @@ impl AggregateUDFImpl for Sliding {
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
-        // That of `bit_xor` ignores DISTINCT.
+        // The groups accumulator of `bit_xor` ignores DISTINCT.
         !args.is_distinct && self.inner.groups_accumulator_supported(args)
     }
 
@@ -76,7 +77,7 @@ impl AggregateUDFImpl for Sliding {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        // Partial states would count a value that is in both of them twice.
+        // A value that is in both partial states would be counted twice.
         if args.is_distinct {
             return self.inner.create_sliding_accumulator(args);
         }
@@ -120,28 +121,28 @@ impl Call {
 #[derive(Debug)]
 struct Frame {
     call: Call,
-    /// For each of the older rows, the state of that row and the older rows behind it. The oldest row's is the last.
+    /// For each older row, the state of that row and all later rows in this stack. The oldest row's state is last.
     older: Vec<Vec<ScalarValue>>,
-    /// The rows that came since `older` was filled, in batches, and their aggregate.
+    /// The rows added since `older` was filled, in batches, and their aggregate.
     newer_rows: Vec<Vec<ArrayRef>>,
     newer: Box<dyn Accumulator>,
 }
 
 impl Frame {
-    /// Makes the newer rows the older ones, when none of those is left.
+    /// Moves the newer rows to `older`, which must be empty.
     fn refill(&mut self) -> DfResult<()> {
-        let mut behind = self.call.accumulator()?;
+        let mut suffix = self.call.accumulator()?;
         for batch in self.newer_rows.drain(..).rev() {
             for row in (0..rows_of(&batch)).rev() {
-                behind.update_batch(&batch.iter().map(|column| column.slice(row, 1)).collect::<Vec<_>>())?;
-                self.older.push(behind.state()?);
+                suffix.update_batch(&batch.iter().map(|column| column.slice(row, 1)).collect::<Vec<_>>())?;
+                self.older.push(suffix.state()?);
             }
         }
         self.newer = self.call.accumulator()?;
         Ok(())
     }
 
-    /// The aggregate of all rows of the frame.
+    /// Returns the aggregate of all rows of the frame.
     fn merged(&mut self) -> DfResult<Box<dyn Accumulator>> {
         let (mut all, newer) = (self.call.accumulator()?, self.newer.state()?);
         for state in self.older.last().into_iter().chain([&newer]) {

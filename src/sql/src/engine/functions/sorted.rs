@@ -1,4 +1,5 @@
-//! Lists of values with their sort keys, put in order: what an aggregate with ORDER BY makes of an unordered one.
+//! Sorts lists of values by their keys. An aggregate with ORDER BY is computed as an unordered list followed by these
+//! functions.
 
 use crate::engine::functions::{Function, call, is_text, nullable, wrong_types};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewBuilder, UInt32Array};
@@ -20,23 +21,23 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![LIST.clone(), TEXT.clone()]
 }
 
-/// The first parts of the structures in a list, in the order of their other parts.
+/// Builds an expression that sorts a list of structs by their other fields, and returns their first fields.
 pub fn sorted_list(entries: Expr, order: &[SortExpr]) -> Expr {
     call(LIST.clone(), vec![entries, lit(spelled(order))])
 }
 
-/// The sorted list as one text; NULLs are left out.
+/// Builds an expression that joins the sorted list into one string, skipping NULLs.
 pub fn sorted_text(entries: Expr, order: &[SortExpr], delimiter: Expr) -> Expr {
     call(TEXT.clone(), vec![entries, lit(spelled(order)), delimiter])
 }
 
-/// For each key its direction, and whether NULLs come first.
+/// Encodes an order as two letters per key: its direction, and whether NULLs come first.
 fn spelled(order: &[SortExpr]) -> String {
     let letters = |key: &SortExpr| [if key.asc { 'a' } else { 'd' }, if key.nulls_first { 'f' } else { 'l' }];
     order.iter().flat_map(letters).collect()
 }
 
-/// The types as they are: entries, their order and what else there is, `count` in all.
+/// Checks for `count` arguments: a list of entries, followed by strings.
 fn entries(types: &[DataType], count: usize) -> DfResult<Vec<DataType>> {
     let are_entries = |ty: &DataType| match ty {
         DataType::List(entry) => matches!(entry.data_type(), DataType::Struct(parts) if parts.len() > 1),
@@ -73,7 +74,7 @@ fn text(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         Some(ColumnarValue::Scalar(value)) if is_text(&value.data_type()) => value.try_as_str().flatten().unwrap_or(""),
         _ => return wrong_types("sorted_text"),
     };
-    let mut made = StringViewBuilder::with_capacity(lists.len());
+    let mut builder = StringViewBuilder::with_capacity(lists.len());
     for row in 0..lists.len() {
         let values = if lists.is_valid(row) { Some(lists.value(row)) } else { None };
         let joined = values.and_then(|values| {
@@ -81,9 +82,9 @@ fn text(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             let texts: Vec<&str> = values.as_string_view().iter().flatten().collect();
             (!texts.is_empty()).then(|| texts.join(delimiter))
         });
-        made.append_option(joined);
+        builder.append_option(joined);
     }
-    Ok(Arc::new(made.finish()))
+    Ok(Arc::new(builder.finish()))
 }
 
 fn in_order(lists: &ListArray, call: &ScalarFunctionArgs) -> DfResult<ListArray> {
@@ -94,7 +95,7 @@ fn in_order(lists: &ListArray, call: &ScalarFunctionArgs) -> DfResult<ListArray>
         .map(|key| SortOptions { descending: key[0] == b'd', nulls_first: key.get(1) == Some(&b'f') })
         .collect();
     let entries = lists.values().as_struct();
-    let (mut places, mut lengths) = (Vec::with_capacity(entries.len()), Vec::with_capacity(lists.len()));
+    let (mut positions, mut lengths) = (Vec::with_capacity(entries.len()), Vec::with_capacity(lists.len()));
     for (row, range) in lists.offsets().windows(2).enumerate() {
         let (first, length) = (range[0] as usize, (range[1] - range[0]) as usize);
         if lists.is_null(row) || length == 0 {
@@ -104,10 +105,10 @@ fn in_order(lists: &ListArray, call: &ScalarFunctionArgs) -> DfResult<ListArray>
         let keys = entries.columns().iter().skip(1).zip(&options);
         let keys = keys.map(|(key, options)| SortColumn { values: key.slice(first, length), options: Some(*options) });
         let sorted = lexsort_to_indices(&keys.collect::<Vec<_>>(), None)?;
-        places.extend(sorted.values().iter().map(|place| first as u32 + place));
+        positions.extend(sorted.values().iter().map(|position| first as u32 + position));
         lengths.push(length);
     }
-    let values = take(entries.column(0), &UInt32Array::from(places), None)?;
+    let values = take(entries.column(0), &UInt32Array::from(positions), None)?;
     let item = Arc::new(Field::new_list_field(values.data_type().clone(), true));
     Ok(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), values, lists.nulls().cloned())?)
 }

@@ -1,8 +1,8 @@
-//! SUM and AVG that are exact: over integers and decimals, sums are kept in 128 bits and what does not fit is an error, where the
-//! engine's own wrap around; averages of decimals have as many digits as quotients have.
+//! Exact SUM and AVG. Sums of integers and decimals are kept in 128 bits, and overflow is an error where DataFusion's
+//! would wrap around. An average of decimals has the scale of a quotient.
 //!
-//! Floats are added up by `floating`, intervals are averaged by `interval_average`, and the rest is left to the engine's own
-//! functions. A partial state is the sum and the number of values, or for DISTINCT the list of values.
+//! Floats are summed by `float_aggregates`, intervals are averaged by `interval_average`, and other types are left to
+//! DataFusion. A partial state is the sum and the count, or for DISTINCT the list of values.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::quotient;
@@ -42,7 +42,7 @@ enum Kind {
     Average,
 }
 
-/// `sum` or `avg`, in place of the engine's.
+/// Our replacement for DataFusion's `sum` or `avg`.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Exact {
     kind: Kind,
@@ -51,11 +51,11 @@ struct Exact {
     avg: Avg,
 }
 
-/// How a result follows from a sum and a count.
+/// Computes the final result from a sum and a count.
 #[derive(Clone, Debug)]
 struct Finish {
     kind: Kind,
-    /// Digits after the point of what is added up.
+    /// The scale of the input values.
     scale: i8,
     result: DataType,
 }
@@ -68,7 +68,7 @@ impl Exact {
         }
     }
 
-    /// None where the engine's own function works.
+    /// Returns the finalizer for an input type; None if DataFusion's own function is used.
     fn finish(&self, input: &DataType) -> Option<Finish> {
         let (scale, result) = match (self.kind, input) {
             (Kind::Sum, DataType::Int64) => (0, DataType::Int64),
@@ -90,7 +90,7 @@ impl Exact {
         self.kind == Kind::Average && fields.first().is_some_and(|field| *field.data_type() == INTERVAL)
     }
 
-    /// What floats are added up for; None for other values.
+    /// Returns the float aggregate to use; None for other inputs, and for DISTINCT.
     fn of_floats(&self, fields: &[FieldRef], is_distinct: bool) -> Option<floating::Kind> {
         let is_float = fields.first().is_some_and(|field| field.data_type().is_floating());
         (is_float && !is_distinct).then_some(match self.kind {
@@ -105,7 +105,7 @@ impl Finish {
         DataType::Decimal128(PRECISION, self.scale)
     }
 
-    /// The values of a batch, as they are added up.
+    /// Returns the values of a batch as 128-bit integers.
     fn values(&self, array: &ArrayRef) -> DfResult<Vec<Option<i128>>> {
         Ok(match array.data_type() {
             DataType::Int64 => array.as_primitive::<Int64Type>().iter().map(|v| v.map(i128::from)).collect(),
@@ -301,7 +301,7 @@ impl Accumulator for Running {
     }
 }
 
-/// The state of one group, each value once.
+/// The state of one group, for DISTINCT.
 #[derive(Debug)]
 struct Distinct {
     finish: Finish,

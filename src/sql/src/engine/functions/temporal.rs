@@ -1,4 +1,4 @@
-//! Dates, times and intervals: the arithmetic that the standard and PostgreSQL have, and EXTRACT.
+//! Arithmetic on dates, times and intervals, as in the standard and PostgreSQL, and EXTRACT.
 //!
 //! | operands                 | result    |
 //! |--------------------------|-----------|
@@ -7,7 +7,7 @@
 //! | date ± interval          | timestamp |
 //! | date + time              | timestamp |
 //! | timestamp - timestamp    | interval of days and time |
-//! | time ± interval, time - time | time round the clock; interval |
+//! | time ± interval, time - time | time modulo 24 hours; interval |
 //! | interval * or / number   | interval, fractions carried down |
 
 use crate::engine::functions::{Function, call, nullable, out_of_range, wrong_types, wrong_value};
@@ -60,17 +60,17 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         .collect()
 }
 
-/// An interval as the number by which intervals compare.
+/// Builds an expression for the length of an interval, by which intervals are compared.
 pub fn length_of(interval: Expr) -> Expr {
     call(LENGTH.clone(), vec![interval])
 }
 
-/// `EXTRACT(part FROM value)`.
+/// Builds `EXTRACT(part FROM value)`.
 pub fn date_part(args: Vec<Expr>) -> Expr {
     call(PART.clone(), args)
 }
 
-/// Operators on dates and times.
+/// Plans a binary operator on dates, times and intervals.
 pub fn plan(mut expr: RawBinaryExpr, left: &DataType, right: &DataType) -> DfResult<PlannerResult<RawBinaryExpr>> {
     use BinaryOperator as B;
     let is_timestamp = |ty: &DataType| matches!(ty, DataType::Timestamp(..));
@@ -118,7 +118,7 @@ pub fn plan(mut expr: RawBinaryExpr, left: &DataType, right: &DataType) -> DfRes
     }
 }
 
-/// Computes row by row over two columns; NULL where either is.
+/// Computes a result for each row of two columns; NULL if either is.
 fn zipped<L: ArrowPrimitiveType, R: ArrowPrimitiveType, O: ArrowPrimitiveType>(
     args: &[ArrayRef],
     compute: impl Fn(L::Native, R::Native) -> Option<O::Native>,
@@ -143,7 +143,7 @@ fn interval(months: i32, days: i64, micros: i64) -> Option<IntervalMonthDayNano>
     Some(IntervalMonthDayNano::new(months, i32::try_from(days).ok()?, micros.checked_mul(NANOS_PER_MICRO)?))
 }
 
-/// Whole days and the rest, both of the same sign.
+/// Subtracts timestamps, giving whole days and the remaining time, both with the same sign.
 fn time_between(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     zipped::<TimestampMicrosecondType, TimestampMicrosecondType, IntervalMonthDayNanoType>(args, |left, right| {
         let micros = left.checked_sub(right)?;
@@ -157,7 +157,7 @@ fn clock_between(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef
     })
 }
 
-/// Adds an interval round the clock: its days and months do not count.
+/// Adds an interval to a time, modulo 24 hours. Its days and months are ignored.
 fn clock_add(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     zipped::<Time64MicrosecondType, IntervalMonthDayNanoType, Time64MicrosecondType>(args, |time, by| {
         Some(time.checked_add(by.nanoseconds / NANOS_PER_MICRO)?.rem_euclid(MICROS_PER_DAY))
@@ -186,11 +186,11 @@ fn divided(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     })
 }
 
-/// An interval of which each part was computed by itself: fractions of months become days, fractions of days become time, and
-/// whole days of these go back to the days.
+/// Applies `compute` to each part of an interval. Fractions of months become days, fractions of days become time, and
+/// whole days in that time are added to the days.
 pub fn carried(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     let in_range = |value: f64, max: f64| (value.is_finite() && value.abs() <= max).then_some(value);
-    // What is a whole number but for the rounding of doubles is taken as one.
+    // Round away floating-point error, so that a nearly whole number is whole.
     let settled = |value: f64| (value * 1e6).round_ties_even() / 1e6;
     let months = in_range(compute(by.months.into()), i32::MAX.into())?;
     let days = in_range(compute(by.days.into()), i32::MAX.into())?;
@@ -204,7 +204,7 @@ pub fn carried(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option
     interval(months.trunc() as i32, (days.trunc() + days_of_months.trunc() + days_of_seconds) as i64, micros as i64)
 }
 
-/// The length of an interval in microseconds, with months of 30 days, as intervals are compared.
+/// Returns the length of each interval in microseconds, counting a month as 30 days.
 fn length(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let lengths = args[0].as_primitive::<IntervalMonthDayNanoType>().iter().map(|by| {
         let Some(by) = by else { return Ok(None) };
@@ -231,7 +231,7 @@ fn coerce_part(types: &[DataType]) -> DfResult<Vec<DataType>> {
 /// A field of EXTRACT.
 #[derive(Clone, Copy)]
 enum Part {
-    /// One that Arrow knows, and what is added to it.
+    /// A field that Arrow extracts, and an offset to add to it.
     Arrow(DatePart, i32),
     /// Seconds with their fraction, times a power of ten.
     Seconds(u32),
@@ -313,7 +313,8 @@ fn run_part(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
     }
 }
 
-/// Millionths out of microseconds, days and months; of instants only `within_day` or all microseconds count.
+/// Builds decimals of scale 6 from microseconds, days and months. With `within_day`, only the time of day of a
+/// timestamp is used.
 fn decimals(value: &ArrayRef, compute: &dyn Fn(i64, i64, i64) -> i128, within_day: bool) -> DfResult<ArrayRef> {
     let whole = |micros: i64| compute(if within_day { micros.rem_euclid(MICROS_PER_DAY) } else { micros }, 0, 0);
     let values: Decimal128Array = match value.data_type() {

@@ -1,4 +1,4 @@
-//! Functions on texts that the engine lacks.
+//! String functions that DataFusion lacks.
 
 use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types, wrong_value};
 use datafusion::arrow::array::{ArrayRef, AsArray, Int32Array, StringViewArray};
@@ -24,12 +24,12 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-/// CHAR(n) without the spaces at its end, which mean nothing.
+/// Builds an expression that removes the insignificant trailing spaces of a CHAR(n).
 pub fn trim_padding(value: Expr) -> Expr {
     call(TRIM_PADDING.clone(), vec![value])
 }
 
-/// How many bytes a value has.
+/// Builds an expression for the length of a value in bytes.
 pub fn octets(value: Expr) -> Expr {
     call(OCTETS.clone(), vec![value])
 }
@@ -71,7 +71,7 @@ fn trimmed(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(trimmed.collect::<StringViewArray>()))
 }
 
-/// LIKE patterns with an escape of one's own, or none, as the engine's patterns, which escape by a backslash.
+/// Converts LIKE patterns with a custom escape character, or none, to DataFusion's, which escape with a backslash.
 fn like_patterns(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (patterns, escapes) = (args[0].as_string_view(), args[1].as_string_view());
     let rewritten = patterns.iter().zip(escapes).map(|pair| match pair {
@@ -105,7 +105,7 @@ fn like_pattern(pattern: &str, escape: &str) -> DfResult<String> {
     Ok(out)
 }
 
-/// Patterns of SIMILAR TO as regular expressions.
+/// Converts SIMILAR TO patterns to regular expressions.
 fn similar_patterns(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (patterns, escapes) = (args[0].as_string_view(), args[1].as_string_view());
     let rewritten = patterns.iter().zip(escapes).map(|pair| Some(similar_pattern(pair.0?, pair.1?)));
@@ -120,7 +120,7 @@ fn similar_pattern(pattern: &str, escape: &str) -> String {
     while let Some(c) = chars.next() {
         match c {
             c if Some(c) == escape => match chars.next() {
-                // Around the part that SUBSTRING is to give.
+                // These mark the part that SUBSTRING returns.
                 Some('"') => {}
                 next => {
                     out.push('\\');
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_escaped_anew() {
+    fn custom_escapes_become_backslashes() {
         let rewrite = |pattern, escape| like_pattern(pattern, escape).unwrap();
         assert_eq!(rewrite("50!%", "!"), "50\\%");
         assert_eq!(rewrite("a!!b", "!"), "a!b");

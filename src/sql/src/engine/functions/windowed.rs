@@ -1,5 +1,5 @@
-//! Aggregates that make lists, over windows. A running list is made again for each row, so a column of them grows with
-//! the square of the rows: what it takes is counted before it is made.
+//! `array_agg` and `string_agg` over windows. A running list is rebuilt for each row, so the column grows with the
+//! square of the row count. Its memory is reserved before it is built.
 
 use crate::engine::limits::bounds::size_of_scalar;
 use crate::engine::limits::counted;
@@ -22,7 +22,7 @@ pub fn functions() -> Vec<Arc<AggregateUDF>> {
     vec![make(NAMES[0].1, array_agg_udaf()), make(NAMES[1].1, string_agg_udaf())]
 }
 
-/// The name of our function for one that is called with OVER, if it has another.
+/// Returns the name of our variant of an aggregate for use with OVER, if there is one.
 pub fn name_over(function: &str) -> Option<&'static str> {
     NAMES.iter().find(|(name, _)| *name == function).map(|(_, over)| *over)
 }
@@ -71,7 +71,7 @@ impl AggregateUDFImpl for Windowed {
     }
 }
 
-/// `string_agg` over frames that move on: the engine's own forgets no value, so this is a list whose members are joined.
+/// `string_agg` over a sliding frame. DataFusion's own cannot remove values, so this keeps a list and joins it.
 #[derive(Debug)]
 struct Joined {
     list: Box<dyn Accumulator>,
@@ -129,7 +129,7 @@ impl Accumulator for Joined {
 #[derive(Debug)]
 struct Counting {
     list: Box<dyn Accumulator>,
-    /// Rows that have come since the last list was made: each of them shows the next one.
+    /// The number of rows added since the last list was built. Each gets a copy of the next list.
     rows: usize,
 }
 
@@ -141,9 +141,9 @@ impl Accumulator for Counting {
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         let list = self.list.evaluate()?;
-        if let Some(made) = counted::made() {
+        if let Some(account) = counted::made() {
             let bytes = size_of_scalar(&list)?.total();
-            made.keep(bytes.saturating_mul(self.rows.max(1)))?;
+            account.keep(bytes.saturating_mul(self.rows.max(1)))?;
         }
         self.rows = 0;
         Ok(list)

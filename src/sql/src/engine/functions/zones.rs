@@ -1,12 +1,12 @@
-//! `value AT TIME ZONE zone`, which is `timezone(zone, value)`: what the clocks of a zone show at an instant, and the
-//! instant at which they show a time. The engine's own only renames the zone of a timestamp.
+//! `value AT TIME ZONE zone`, which is `timezone(zone, value)`: converts between an instant and the local time of a
+//! zone. DataFusion's own only relabels the zone of a timestamp.
 //!
 //! | value                    | result                   |
 //! |--------------------------|--------------------------|
-//! | TIMESTAMP WITH TIME ZONE | TIMESTAMP, by that clock |
+//! | TIMESTAMP WITH TIME ZONE | TIMESTAMP, in local time |
 //! | TIMESTAMP                | TIMESTAMP WITH TIME ZONE |
 //!
-//! A time that clocks show twice, or skip, when they change is taken by the smaller of the two offsets, as in PostgreSQL.
+//! A local time that is repeated or skipped at a clock change uses the smaller of the two offsets, as in PostgreSQL.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
@@ -21,14 +21,14 @@ use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND};
 use model::{Code, Error};
 use std::sync::Arc;
 
-/// What `a AT TIME ZONE b` is called.
+/// The function name of `a AT TIME ZONE b`.
 pub const NAME: &str = "timezone";
 const UTC: &str = "+00:00";
 /// Instants further from 1970 have no calendar date.
 const MICROS_MAX: u64 = 8_000_000_000_000_000_000;
 const MINUTE: i64 = 60 * MICROS_PER_SECOND;
 
-/// Abbreviations as PostgreSQL knows them, in minutes east of Greenwich. They come before zones of the same name.
+/// PostgreSQL's abbreviations, in minutes east of Greenwich. They take precedence over zones of the same name.
 const ABBREVIATIONS: [(&str, i64); 43] = [
     ("GMT", 0),
     ("UT", 0),
@@ -112,10 +112,10 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let has_zone = matches!(args[1].data_type(), DataType::Timestamp(_, Some(_)));
     let moved = |zone: &Zone, at: i64| if has_zone { zone.clock_at(at) } else { zone.moment_of(at) };
-    let moments = args[1].as_primitive::<TimestampMicrosecondType>().iter();
+    let timestamps = args[1].as_primitive::<TimestampMicrosecondType>().iter();
     let values: Int64Array = match args[0].data_type() {
         DataType::Interval(_) => {
-            let pairs = args[0].as_primitive::<IntervalMonthDayNanoType>().iter().zip(moments);
+            let pairs = args[0].as_primitive::<IntervalMonthDayNanoType>().iter().zip(timestamps);
             let each = pairs.map(|pair| match pair {
                 (Some(offset), Some(at)) => moved(&Zone::by(offset)?, at).map(Some).ok_or_else(out_of_range),
                 _ => Ok(None),
@@ -124,7 +124,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         }
         _ => {
             let mut known: Option<(&str, Zone)> = None;
-            let each = args[0].as_string_view().iter().zip(moments).map(|pair| {
+            let each = args[0].as_string_view().iter().zip(timestamps).map(|pair| {
                 let (Some(name), Some(at)) = pair else { return Ok(None) };
                 let zone = match known {
                     Some((before, zone)) if before == name => zone,
@@ -135,9 +135,9 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             each.collect::<DfResult<_>>()?
         }
     };
-    let moments = values.reinterpret_cast::<TimestampMicrosecondType>();
+    let timestamps = values.reinterpret_cast::<TimestampMicrosecondType>();
     Ok(Arc::new(match call.return_type() {
-        DataType::Timestamp(_, zone) => moments.with_timezone_opt(zone.clone()),
+        DataType::Timestamp(_, zone) => timestamps.with_timezone_opt(zone.clone()),
         _ => return wrong_types(NAME),
     }))
 }
@@ -153,7 +153,7 @@ impl Zone {
     fn by(offset: IntervalMonthDayNano) -> DfResult<Self> {
         match (offset.months, offset.days) {
             (0, 0) => Ok(Zone::Fixed(offset.nanoseconds / 1_000)),
-            _ => Err(wrong_value("an interval that stands for a time zone has no months and no days")),
+            _ => Err(wrong_value("an interval used as a time zone cannot have months or days")),
         }
     }
 
@@ -171,26 +171,26 @@ impl Zone {
         })
     }
 
-    /// What the zone's clocks show at an instant.
-    fn clock_at(&self, moment: i64) -> Option<i64> {
-        if moment.unsigned_abs() > MICROS_MAX {
+    /// Converts an instant to the zone's local time.
+    fn clock_at(&self, instant: i64) -> Option<i64> {
+        if instant.unsigned_abs() > MICROS_MAX {
             return None;
         }
         match self {
-            Zone::Fixed(offset) => moment.checked_add(*offset),
+            Zone::Fixed(offset) => instant.checked_add(*offset),
             Zone::Named(zone) => {
-                let offset = DateTime::from_timestamp_micros(moment)?.with_timezone(zone).offset().fix();
-                moment.checked_add(i64::from(offset.local_minus_utc()) * MICROS_PER_SECOND)
+                let offset = DateTime::from_timestamp_micros(instant)?.with_timezone(zone).offset().fix();
+                instant.checked_add(i64::from(offset.local_minus_utc()) * MICROS_PER_SECOND)
             }
         }
     }
 
-    /// The instant at which the zone's clocks show a time.
+    /// Converts a local time of the zone to an instant.
     fn moment_of(&self, clock: i64) -> Option<i64> {
         if clock.unsigned_abs() > MICROS_MAX {
             return None;
         }
-        let offset_at = |moment: i64| Some(self.clock_at(moment)? - moment);
+        let offset_at = |instant: i64| Some(self.clock_at(instant)? - instant);
         let (before, after) = (offset_at(clock - MICROS_PER_DAY)?, offset_at(clock + MICROS_PER_DAY)?);
         let is_right = |offset: i64| Some(offset_at(clock - offset)? == offset);
         let offset = match (is_right(before)?, is_right(after)?) {
@@ -202,7 +202,7 @@ impl Zone {
     }
 }
 
-/// Seconds of a zone in the notation of POSIX, which counts westwards: `+2`, `-03:30`, `EST5`, `UTC+3`. None for others.
+/// Parses a POSIX zone, which counts westwards, to seconds: `+2`, `-03:30`, `EST5`, `UTC+3`. None for other names.
 fn west_of_greenwich(name: &str) -> Option<i64> {
     let offset = name.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let (sign, clock) = match offset.strip_prefix('-') {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_show_the_time_of_their_zone() {
+    fn instants_are_converted_to_local_time() {
         for (zone, shown) in [
             ("Europe/Berlin", "2024-07-01 14:00:00"),
             ("europe/berlin", "2024-07-01 14:00:00"),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_clocks_show_twice_or_never_has_a_moment() {
+    fn repeated_and_skipped_local_times_are_resolved() {
         assert_eq!(moment("2024-10-27 01:59:59", "Europe/Berlin"), "2024-10-26 23:59:59");
         assert_eq!(moment("2024-10-27 02:30:00", "Europe/Berlin"), "2024-10-27 01:30:00");
         assert_eq!(moment("2024-10-27 03:00:00", "Europe/Berlin"), "2024-10-27 02:00:00");

@@ -1,6 +1,8 @@
-//! How much may be made at once. The memory of a query counts what its operators keep, and not what is made of a batch on the
-//! way, which may be far more: a few bytes of a statement ask for terabytes. So a call of a function whose results would not
-//! fit is refused before it makes them, and rows are copied some megabytes at a time.
+//! Limits the size of the values that are produced at once.
+//!
+//! A query's memory pool tracks what operators keep, but not the intermediate values of a batch, which may be far
+//! larger: a short statement can request terabytes. So a function call whose results would be too large fails before
+//! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::engine::errors::wrap;
 use crate::engine::limits::counted;
@@ -27,26 +29,26 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 
-/// The bytes that the results of one call may have: those of a batch.
+/// The limit on the results of one function call, for a whole batch.
 pub const BYTES_MAX: usize = 256 << 20;
 
-/// The bytes of a value that is computed when a query is planned and need not be: it becomes part of the plan, and of
-/// names in it, where it is not counted.
+/// The limit on a constant that is folded during planning. It becomes part of the plan and of column names, where its
+/// memory is not tracked.
 const FOLDED_BYTES_MAX: usize = 4 << 20;
-/// The bytes that all values of a query that are computed when it is planned may have together.
+/// The limit on the total size of the values that are computed while a query is planned.
 const PLANNED_BYTES_MAX: usize = 64 << 20;
 
-/// The columns that a query may have: each may have a batch of values that are too short to be counted. An UPDATE of
-/// the widest table has twice as many as that.
+/// The limit on the columns of a query, since each may hold a batch of values too short to be tracked. An UPDATE of the
+/// widest table needs twice the table's columns.
 const COLUMNS_MAX: usize = 4096;
 
-/// About how many bytes of texts are copied at once.
+/// The approximate number of string bytes that are copied at once.
 const COPIED_BYTES: usize = 8 << 20;
 
-/// What an element of a list takes beside its text.
+/// The overhead of a list element, apart from its string.
 const ELEMENT_BYTES: usize = 16;
 
-/// Texts in the making, and how long they are together.
+/// A builder of a string column that enforces the limit on its total size.
 pub struct Texts {
     pub made: StringViewBuilder,
     bytes: usize,
@@ -57,7 +59,7 @@ impl Texts {
         Self { made: StringViewBuilder::with_capacity(rows), bytes: 0 }
     }
 
-    /// Counts a text of this many bytes, before it is made.
+    /// Accounts for a string of this many bytes, before it is built.
     ///
     /// Errors: `LimitExceeded`.
     pub fn reserve(&mut self, bytes: usize) -> DfResult<()> {
@@ -70,60 +72,60 @@ impl Texts {
     }
 }
 
-/// How much may be made on this thread.
+/// The allocation budget of this thread.
 #[derive(Clone, Copy)]
 struct Room {
-    /// Bytes that may be made at once.
+    /// The limit for one allocation.
     each: usize,
-    /// Bytes that may be made in all.
+    /// The remaining total.
     left: usize,
 }
 
 thread_local! {
-    static ROOM: Cell<Room> = const { Cell::new(Room { each: BYTES_MAX, left: usize::MAX }) };
+    static BUDGET: Cell<Room> = const { Cell::new(Room { each: BYTES_MAX, left: usize::MAX }) };
 }
 
-/// Does a step within the given room; returns how much is left, too.
-fn in_room<T>(room: Room, step: impl FnOnce() -> T) -> (T, Room) {
+/// Runs a step with the given budget. Also returns the remaining budget.
+fn in_room<T>(budget: Room, step: impl FnOnce() -> T) -> (T, Room) {
     struct Outer(Room);
     impl Drop for Outer {
         fn drop(&mut self) {
-            ROOM.set(self.0);
+            BUDGET.set(self.0);
         }
     }
-    let _outer = Outer(ROOM.replace(room));
-    (step(), ROOM.get())
+    let _outer = Outer(BUDGET.replace(budget));
+    (step(), BUDGET.get())
 }
 
-/// Plans a query. Calls of functions that make long values are refused meanwhile, so that the engine leaves them for
-/// when the query runs.
+/// Runs the optimiser with a small budget. Function calls with long results then fail, so DataFusion does not fold
+/// them, and they are evaluated at run time.
 pub fn while_folding<T>(plan: impl FnOnce() -> T) -> T {
     in_room(Room { each: FOLDED_BYTES_MAX, left: PLANNED_BYTES_MAX }, plan).0
 }
 
-/// Makes a plan, and the rows of VALUES in it, as far as there is room for these.
+/// Runs physical planning, which computes the rows of VALUES, with the planning budget.
 pub async fn while_planning<T>(plan: impl Future<Output = T>) -> T {
-    let (mut plan, mut room) = (pin!(plan), Room { each: PLANNED_BYTES_MAX, left: PLANNED_BYTES_MAX });
+    let (mut plan, mut budget) = (pin!(plan), Room { each: PLANNED_BYTES_MAX, left: PLANNED_BYTES_MAX });
     poll_fn(|context| {
-        let (step, left) = in_room(room, || plan.as_mut().poll(context));
-        room = left;
+        let (step, left) = in_room(budget, || plan.as_mut().poll(context));
+        budget = left;
         step
     })
     .await
 }
 
-/// Checks whether this many bytes may be made at once.
+/// Checks that this many bytes may be allocated at once, and charges them to the thread's budget.
 ///
 /// Errors: `LimitExceeded`.
 pub fn within_bounds(bytes: usize) -> DfResult<()> {
-    let Room { each, left } = ROOM.get();
+    let Room { each, left } = BUDGET.get();
     if bytes <= each.min(left) {
-        ROOM.set(Room { each, left: left - bytes });
+        BUDGET.set(Room { each, left: left - bytes });
         return Ok(());
     }
     let (max, how) = if bytes > each { (each, "at once") } else { (PLANNED_BYTES_MAX, "together") };
-    let message = format!("functions make values of more than {} MiB {how}", max >> 20);
-    Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("ask for shorter values, or for fewer rows")))
+    let message = format!("the results of functions take more than {} MiB {how}", max >> 20);
+    Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("select shorter values or fewer rows")))
 }
 
 /// Whether values of a type may be long.
@@ -131,15 +133,15 @@ pub fn is_long(ty: &DataType) -> bool {
     ty.is_string() || ty.is_binary() || ty.is_nested()
 }
 
-/// How long the results of a function may become.
+/// An upper bound on the size of a function's results, in terms of its arguments.
 enum Growth {
-    /// The results are parts of what it is called with, or have a fixed length, or it keeps to the bound by itself.
+    /// The results are parts of the arguments or have a fixed size, or the function enforces the limit itself.
     None,
-    /// As long as all its arguments together.
+    /// The total size of all arguments.
     Together,
     /// A list with an element for each character.
     TakenApart,
-    /// A text for each element of a list.
+    /// A string for each element of a list.
     EachElement,
 }
 
@@ -156,11 +158,11 @@ fn growth_of(function: &str) -> Growth {
     }
 }
 
-/// Refuses a call of a function that makes texts or lists, when they may become too long.
+/// Rejects a call of a function that returns strings or lists, if its results may be too large.
 pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
-    let makes = args.return_field.data_type();
+    let result_type = args.return_field.data_type();
     let growth = growth_of(function);
-    if matches!(growth, Growth::None) || !is_long(makes) {
+    if matches!(growth, Growth::None) || !is_long(result_type) {
         return Ok(());
     }
     let mut size = Size::default();
@@ -181,8 +183,8 @@ pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
     })
 }
 
-/// How many rows a call takes at once: the engine copies a constant for each of them, but for texts of a type that rows can
-/// share.
+/// Returns the number of rows to pass to one call. DataFusion copies each constant argument for every row, except
+/// string views.
 fn rows_of_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
     let mut copied = 0_usize;
     for arg in &args.args {
@@ -194,19 +196,21 @@ fn rows_of_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
     Ok((COPIED_BYTES / copied.max(1)).clamp(1, args.number_rows.max(1)))
 }
 
-/// Refuses a query of too many columns.
+/// Rejects a query with too many columns.
 pub fn check_columns(plan: &LogicalPlan) -> DfResult<()> {
     plan.apply_deep(&mut |node| match node {
         LogicalPlan::Projection(projection) if projection.expr.len() > COLUMNS_MAX => {
             let message = format!("a query has more than {COLUMNS_MAX} columns");
-            Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("ask for fewer, or for arrays of them")))
+            Err(wrap(
+                Error::new(Code::LimitExceeded, message).with_hint("select fewer columns, or combine them into arrays"),
+            ))
         }
         _ => Ok(TreeNodeRecursion::Continue),
     })
     .map(drop)
 }
 
-/// Refuses constants that would be copied for each row of a result, when they become too long.
+/// Rejects nested constants that would be too large when copied for each row of a batch.
 pub fn check_constants(plan: &LogicalPlan, rows_max: usize) -> DfResult<()> {
     plan.apply(&mut |node| {
         let LogicalPlan::Projection(projection) = node else { return Ok(TreeNodeRecursion::Continue) };
@@ -227,7 +231,8 @@ pub fn check_constants(plan: &LogicalPlan, rows_max: usize) -> DfResult<()> {
     .map(drop)
 }
 
-/// The size of values: the bytes of all texts, the longest text outside of lists, and the number of elements of lists.
+/// The size of some values: the bytes of all strings, the longest string outside lists, and the number of list
+/// elements.
 #[derive(Clone, Copy, Default)]
 pub struct Size {
     bytes: usize,
@@ -246,28 +251,26 @@ impl Size {
     }
 }
 
-/// The bytes of all texts of a batch, as often as they are shown.
+/// Returns the bytes of all strings in a batch, counting a shared string once per row.
 pub fn text_bytes(batch: &RecordBatch) -> usize {
     batch.columns().iter().map(|column| size_of(column).bytes).fold(0, usize::saturating_add)
 }
 
-/// How many of a batch's rows go where texts that rows share, as those of a literal, are copied for each of them: as
-/// many as have some megabytes of texts.
+/// Returns how many leading rows of a batch fit in `COPIED_BYTES` when each gets its own copy of shared strings.
 ///
-/// Errors: `LimitExceeded` when the first row alone has too much.
+/// Errors: `LimitExceeded` if the first row alone is too large.
 pub fn rows_to_copy(batch: &RecordBatch) -> DfResult<usize> {
     let rows = portions(batch, 0).first().copied().unwrap_or(0);
     let row_bytes = if rows == 1 { text_bytes(&batch.slice(0, 1)) } else { 0 };
     if row_bytes > BYTES_MAX {
         let message = format!("a row has more than {} MiB", BYTES_MAX >> 20);
-        return Err(wrap(
-            Error::new(Code::LimitExceeded, message).with_hint("ask for fewer columns, or for shorter values"),
-        ));
+        return Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("select fewer columns or shorter values")));
     }
     Ok(rows)
 }
 
-/// All of a batch in such portions, one after another, where each row is given `more` bytes.
+/// Splits a batch into runs of rows that fit in `COPIED_BYTES`, and returns their lengths. Each row counts `more` extra
+/// bytes.
 pub fn portions(batch: &RecordBatch, more: usize) -> Vec<usize> {
     let rows = batch.num_rows();
     if text_bytes(batch).saturating_add(more.saturating_mul(rows)) <= COPIED_BYTES {
@@ -339,20 +342,20 @@ pub fn size_of(array: &ArrayRef) -> Size {
     }
 }
 
-/// One of the engine's functions within bounds.
+/// A DataFusion function with a limit on the size of its results.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Bounded(Arc<ScalarUDF>);
 
-/// A function of the engine within bounds.
+/// Wraps a DataFusion function in a limit on the size of its results.
 pub fn bounded(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    // The engine knows this one by what it is. It puts together what its caller wrote.
+    // DataFusion recognises `make_array` by its Rust type. It only combines the values that the statement lists.
     if function.inner().is::<Bounded>() || function.name() == "make_array" {
         return function.clone();
     }
     Arc::new(Bounded(function.clone()).into())
 }
 
-/// The type of a function's results: numbers without a sign are none of ours.
+/// Replaces unsigned integers in a result type with BIGINT, since our functions never return unsigned types.
 pub fn signed(ty: &DataType) -> DataType {
     match ty {
         ty if ty.is_unsigned_integer() => DataType::Int64,
@@ -370,7 +373,7 @@ impl Bounded {
         if made == shown { Ok(result) } else { result.cast_to(&shown, None) }
     }
 
-    /// Calls, for some rows at a time if constants are copied for each of them.
+    /// Calls the function, on a few rows at a time if constants are copied for each row.
     fn call_in_parts(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         check(self.name(), &args)?;
         let (rows, at_once) = (args.number_rows, rows_of_call(&args)?);
@@ -487,9 +490,9 @@ mod tests {
     use datafusion::arrow::array::{Int64Array, ListArray, StringViewArray};
     use datafusion::arrow::datatypes::{Field, Int64Type};
 
-    fn called(args: Vec<ColumnarValue>, makes: DataType, number_rows: usize) -> ScalarFunctionArgs {
+    fn called(args: Vec<ColumnarValue>, result_type: DataType, number_rows: usize) -> ScalarFunctionArgs {
         let arg_fields = args.iter().map(|arg| Arc::new(Field::new("", arg.data_type(), true))).collect();
-        let return_field = Arc::new(Field::new("", makes, true));
+        let return_field = Arc::new(Field::new("", result_type, true));
         ScalarFunctionArgs { args, arg_fields, number_rows, return_field, config_options: Arc::default() }
     }
 
@@ -498,8 +501,8 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_counts_for_each_row() {
-        let call = |bytes, makes| called(vec![literal(bytes)], makes, 1 << 10);
+    fn a_literal_is_counted_once_per_row() {
+        let call = |bytes, result_type| called(vec![literal(bytes)], result_type, 1 << 10);
         let max = BYTES_MAX >> 10;
         assert!(check("upper", &call(max, DataType::Utf8View)).is_ok());
         assert!(check("upper", &call(max + 1, DataType::Utf8View)).is_err());
@@ -508,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_multiplies() {
+    fn result_size_grows_with_the_number_of_list_elements() {
         let numbers = ListArray::from_iter_primitive::<Int64Type, _, _>([Some(vec![Some(1); 1 << 10])]);
         let joined = |bytes| {
             called(vec![ColumnarValue::Array(Arc::new(numbers.clone())), literal(bytes)], DataType::Utf8View, 1)
@@ -516,7 +519,7 @@ mod tests {
         assert!(check("array_to_string", &joined(1 << 17)).is_ok());
         assert!(check("array_to_string", &joined(1 << 18)).is_err());
         assert!(check("array_append", &joined(1 << 18)).is_ok());
-        // And a text may become one.
+        // Splitting a string into a list multiplies its size too.
         let list = DataType::List(Arc::new(Field::new("item", DataType::Utf8View, true)));
         let apart = |bytes| called(vec![literal(bytes)], list.clone(), 1);
         assert!(check("string_to_array", &apart(BYTES_MAX / 32)).is_ok());
@@ -524,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_copy_a_constant_are_called_in_parts() {
+    fn a_call_with_a_large_constant_is_split_into_parts() {
         let numbers = ListArray::from_iter_primitive::<Int64Type, _, _>([Some((0..1 << 16).map(Some))]);
         let needles = ColumnarValue::Array(Arc::new(Int64Array::from_iter_values(-50..50)));
         let haystack = ColumnarValue::Scalar(ScalarValue::List(Arc::new(numbers)));
@@ -536,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_share_a_text_are_copied_in_parts() {
+    fn rows_that_share_a_string_are_copied_in_parts() {
         let batch = |text: &str| {
             let mut shared = StringViewBuilder::new();
             shared.try_append_value_n(text, 100).unwrap();

@@ -1,13 +1,13 @@
-//! Long values that functions make are counted for as long as they are in use. Operators count the rows they keep; what
-//! the expressions of a batch make on the way, in many columns side by side or in calls within calls, is counted here
-//! only.
+//! Tracks the memory of long function results for as long as they are in use.
 //!
-//! They have an account of their own beside that of the operators, which may count them too once they keep them. The account
-//! has a reference to each part of memory that a function gave; when it is the last one the memory is free. So results are
-//! not touched, and what a function passes on is known by its address.
+//! Operators account for the rows that they keep. The intermediate values of a batch's expressions, in many columns or
+//! in nested calls, are tracked only here. They have a separate account, and an operator that keeps them may count them
+//! again. The account holds a reference to each buffer that a function returned, and releases the buffer when no other
+//! reference is left. So results are not modified, and a buffer that a function passes through is recognised by its
+//! address.
 //!
-//! A function does not know its query. So a caller that asks a plan for rows says to which query the values belong, for
-//! as long as that step takes on its thread, and tasks that a plan starts meanwhile belong to the same query.
+//! A function does not know its query. So the code that polls a plan sets the query's account in a thread-local for the
+//! duration of the poll, and tasks that the plan spawns inherit it.
 
 use crate::engine::limits::bounds::{Size, is_long, size_of, size_of_scalar, within_bounds};
 use crate::engine::limits::memory::QueryPool;
@@ -31,12 +31,12 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Results of this many bytes do not matter, also in each column of a query.
+/// Results up to this size are not tracked. They are harmless even if every column of a query has one.
 const SHORT_BYTES: usize = 128 << 10;
-/// After this many bytes were made, those no longer in use are looked for.
+/// Unused buffers are released each time this many bytes have been allocated.
 const LOOK_BYTES: usize = 16 << 20;
 
-/// What the functions of a query have made here.
+/// The memory account for the function results of one query in this process.
 #[derive(Debug)]
 pub struct Made {
     account: Mutex<Account>,
@@ -44,15 +44,15 @@ pub struct Made {
 
 #[derive(Debug)]
 struct Account {
-    /// Buffers that functions made, by their address.
+    /// The buffers that functions returned, by address.
     buffers: HashMap<usize, Buffer>,
     counted: MemoryReservation,
-    /// Bytes made since buffers no longer in use were last looked for.
+    /// Bytes allocated since unused buffers were last released.
     new_bytes: usize,
 }
 
 impl Made {
-    /// An account within the instance's memory that may have this many bytes.
+    /// Creates an account of at most `bytes_max` bytes within the instance's pool.
     pub fn new(instance: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
         let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, bytes_max));
         let counted = MemoryConsumer::new("values of functions").register(&pool);
@@ -63,7 +63,7 @@ impl Made {
         self.account.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a result for as long as it is in use. Errors: `LimitExceeded`.
+    /// Tracks a result for as long as it is in use. Errors: `LimitExceeded`.
     fn note(&self, result: &ArrayRef) -> DfResult<()> {
         if size_of(result).total() <= SHORT_BYTES {
             return Ok(());
@@ -71,7 +71,7 @@ impl Made {
         self.account().note(&result.to_data())
     }
 
-    /// Counts what will be in use until the query is over, for all that is known. Errors: `LimitExceeded`.
+    /// Reserves memory until the query ends, for values whose lifetime is unknown. Errors: `LimitExceeded`.
     pub fn keep(&self, bytes: usize) -> DfResult<()> {
         self.account().grow(bytes)
     }
@@ -83,7 +83,7 @@ impl Made {
         }
     }
 
-    /// The value of one row, for all rows: a column whose rows share it, where the type can.
+    /// Repeats one row's value for all rows. The rows share it if the type allows.
     fn same_for_all(&self, one: ArrayRef, rows: usize) -> DfResult<ColumnarValue> {
         let (size, ty): (Size, DataType) = (size_of(&one), one.data_type().clone());
         if size.total() <= SHORT_BYTES {
@@ -94,7 +94,7 @@ impl Made {
             within_bounds(size.total().saturating_mul(rows))?;
         }
         let column = match ty.is_nested() {
-            // The engine copies it for each row, when it needs a column.
+            // DataFusion copies it for each row when it needs a column.
             true => ScalarValue::try_from_array(&one, 0).map(ColumnarValue::Scalar)?,
             false => ColumnarValue::Array(take(&one, &UInt32Array::from_value(0, rows), None)?),
         };
@@ -126,7 +126,7 @@ impl Account {
         self.counted.try_grow(bytes)
     }
 
-    /// Gives back the buffers that are in use nowhere else.
+    /// Releases the buffers that nothing else references.
     fn look(&mut self) {
         self.new_bytes = 0;
         let counted = &self.counted;
@@ -141,28 +141,28 @@ impl Account {
 }
 
 thread_local! {
-    /// What the query has made that runs on this thread just now.
-    static MADE: RefCell<Option<Arc<Made>>> = const { RefCell::new(None) };
+    /// The account of the query that is currently running on this thread.
+    static CURRENT_ACCOUNT: RefCell<Option<Arc<Made>>> = const { RefCell::new(None) };
 }
 
-/// Does a step of a query: what is made meanwhile belongs to it.
+/// Runs a step of a query, charging function results to this account.
 fn within<T>(made: &Arc<Made>, step: impl FnOnce() -> T) -> T {
     struct Outer(Option<Arc<Made>>);
     impl Drop for Outer {
         fn drop(&mut self) {
-            MADE.set(self.0.take());
+            CURRENT_ACCOUNT.set(self.0.take());
         }
     }
-    let _outer = Outer(MADE.replace(Some(made.clone())));
+    let _outer = Outer(CURRENT_ACCOUNT.replace(Some(made.clone())));
     step()
 }
 
-/// What the query has made that runs on this thread; None while one is planned.
+/// Returns the account of the query that is running on this thread; None during planning.
 pub fn made() -> Option<Arc<Made>> {
-    MADE.with_borrow(Clone::clone)
+    CURRENT_ACCOUNT.with_borrow(Clone::clone)
 }
 
-/// The rows of a plan, in a context with a `Made` if what its functions make is to be counted.
+/// Executes a plan. If the context has a `FunctionMemory`, function results are charged to it.
 pub fn rows_of(plan: Arc<dyn ExecutionPlan>, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
     let Some(made) = context.session_config().get_extension::<Made>() else { return execute_stream(plan, context) };
     let mut rows = within(&made, || execute_stream(plan, context))?;
@@ -175,9 +175,9 @@ pub fn rows_of(plan: Arc<dyn ExecutionPlan>, context: Arc<TaskContext>) -> DfRes
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream)))
 }
 
-/// Lets the tasks that a plan starts belong to its query. Once a process.
+/// Makes the tasks that a plan spawns inherit its query's account. Takes effect once per process.
 pub fn follow_tasks() {
-    // Another engine of this process has done it, if it fails.
+    // This fails only if another engine in this process has already done it.
     let _ = set_join_set_tracer(&OfSpawner);
 }
 
@@ -201,8 +201,9 @@ impl JoinSetTracer for OfSpawner {
     }
 }
 
-/// Calls a function, so that its long results count. A long value that is the same for all rows counts once, so it becomes a
-/// column of rows that share it; `call` gets such columns as one row, and with it the bounds of one.
+/// Calls a function and tracks its long results. A long value that is the same for all rows becomes a column whose rows
+/// share it, and is counted once. If all arguments are such columns or constants, `call` gets one row, so the size
+/// limit applies to one row.
 pub fn called(
     args: ScalarFunctionArgs,
     call: impl FnOnce(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
@@ -232,7 +233,7 @@ pub fn called(
     }
 }
 
-/// Whether no argument differs between the rows, and one of them is a long text.
+/// Whether all arguments are the same for all rows, and one of them is a long string.
 fn is_same_for_all(args: &ScalarFunctionArgs) -> bool {
     args.number_rows > 1
         && args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(_)))
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_function_passes_on_counts_once() {
+    fn a_value_passed_through_a_function_counts_once() {
         let account = account();
         within(&account, || {
             let column = make(LONG, 3).unwrap();
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_of_what_all_rows_share_is_called_for_one() {
+    fn a_function_of_a_shared_value_is_called_for_one_row() {
         within(&account(), || {
             let mut lengths = args(vec![make(LONG, 8192).unwrap(), text(1)], 8192);
             lengths.return_field = Arc::new(Field::new("", DataType::Int64, true));
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_rows_can_not_share_has_the_bounds_of_a_column() {
+    fn a_value_that_rows_cannot_share_is_counted_per_row() {
         let account = account();
         within(&account, || {
             let long = ScalarValue::Utf8View(Some("x".repeat(LONG)));

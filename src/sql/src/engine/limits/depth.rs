@@ -1,13 +1,14 @@
-//! A bound on how deep expressions are.
+//! Limits the depth of expressions.
 //!
-//! The engine's planner takes time by the cube of an expression's depth (0.1 s at 128 levels, 8 s at 500, a minute at
-//! 1,000), and does not look up meanwhile to see that its query was cancelled.
+//! DataFusion's planning time is cubic in the depth of an expression (0.1 s at 128 levels, 8 s at 500, a minute at
+//! 1,000), and planning cannot be cancelled.
 
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::Expr;
 
-/// Levels of operators and functions inside one another. Chains of AND and OR are balanced by the front and so are short.
+/// The maximum nesting of operators and functions. The SQL front end balances chains of AND and OR, so they are
+/// shallow.
 pub const EXPR_DEPTH_MAX: usize = 128;
 
 struct Depth {
@@ -21,7 +22,8 @@ impl walk::Read for Depth {
             return Ok(());
         }
         let message = format!("an expression is nested more than {EXPR_DEPTH_MAX} levels deep");
-        Err(Error::new(Code::LimitExceeded, message).with_hint("chains of operators count a level each: split them"))
+        Err(Error::new(Code::LimitExceeded, message)
+            .with_hint("each operator in a chain adds a level: split the chain"))
     }
 
     fn leave_expr(&mut self, _: &Expr) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Memory of queries: one bounded pool for the instance, and a bound for each query within it.
+//! The memory of queries: one limited pool for the instance, and a limit for each query within it.
 
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};

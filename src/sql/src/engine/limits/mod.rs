@@ -1,4 +1,4 @@
-//! Bounds on memory, on the length of values, and on the depth of expressions.
+//! Limits on memory, on the size of values, and on the depth of expressions.
 
 pub mod bounds;
 pub mod counted;

@@ -1,4 +1,5 @@
-//! Aggregates over rows at the storages: whole there when every group lies at one storage, else split in two.
+//! Places aggregates over sharded rows. An aggregate runs entirely on the storages if each group is on one storage;
+//! otherwise it is split into a partial and a final phase.
 
 use crate::engine::place::keys::{self, Key};
 use crate::engine::place::{Place, Placed, Placer, Spread};
@@ -17,7 +18,7 @@ impl Placer<'_> {
     ) -> DfResult<Placed> {
         let is_whole = matches!(node.mode(), AggregateMode::Single | AggregateMode::SinglePartitioned);
         if node.mode() == &AggregateMode::Partial {
-            // The engine split it already, and its other half will ask for the boundary.
+            // DataFusion has already split it, and placing the final phase will add the gather.
             let plan = with_mode(node, AggregateMode::Partial, input)?;
             return Ok(Placed { plan, place: Place::Storages(Spread { keys: Vec::new(), ..spread }) });
         }
@@ -35,7 +36,7 @@ impl Placer<'_> {
             AggregateMode::Final,
             node.group_expr().as_final(),
             node.aggr_expr().to_vec(),
-            // The first half has filtered already.
+            // The partial phase has already applied the filters.
             vec![None; node.aggr_expr().len()],
             gathered,
             node.input_schema(),
@@ -44,7 +45,7 @@ impl Placer<'_> {
     }
 }
 
-/// The node in another mode.
+/// Rebuilds an aggregate in another mode.
 fn with_mode(
     node: &AggregateExec,
     mode: AggregateMode,
@@ -60,7 +61,7 @@ fn with_mode(
     )?))
 }
 
-/// The keys in the output, when groups are of rows that are equal in a key; None when a group can lie at two storages.
+/// Returns the sharding keys in the output if the aggregate groups by one; None if a group can span storages.
 fn grouped_keys(node: &AggregateExec, keys: &[Key]) -> Option<Vec<Key>> {
     let groups = node.group_expr();
     let exprs: Vec<_> = groups.expr().iter().map(|(expr, _)| expr.clone()).collect();

@@ -1,4 +1,4 @@
-//! Joins, of which at least one side is at the storages.
+//! Places joins with at least one side on the storages: as a colocated join, as a broadcast join, or on the router.
 
 use crate::engine::errors::wrap;
 use crate::engine::place::keys::{self, Key};
@@ -13,20 +13,20 @@ use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use model::Error;
 use std::sync::Arc;
 
-/// Rows and bytes, as estimated, that are sent along with a fragment at most.
+/// The limits on the estimated rows and bytes of a broadcast input.
 const SHIPPED_ROWS_MAX: usize = 200_000;
 const SHIPPED_BYTES_MAX: usize = 16 << 20;
-/// This many rows are always sent along, whatever the other side is thought to have.
+/// An input of at most this many rows is broadcast, whatever the estimate for the other side.
 const FEW_ROWS: usize = 1000;
 
 pub(super) fn is_join(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>()
 }
 
-/// What placement has to know of a join.
+/// The properties of a join that determine where it can run.
 struct Join {
     kind: JoinType,
-    /// The engine keeps NOT IN's rule about NULLs in a flag.
+    /// DataFusion's flag for the NULL semantics of NOT IN.
     null_aware: bool,
     projection: Option<Vec<usize>>,
 }
@@ -44,8 +44,8 @@ impl Join {
         Self { kind: JoinType::Inner, null_aware: false, projection: None }
     }
 
-    /// Whether the side may be spread while all rows of the other are at every storage. Not when rows of the other side
-    /// come out by themselves: each storage would return them again.
+    /// Whether this side may stay sharded while every storage has all rows of the other side. It may not if the join
+    /// returns rows of the other side on their own: each storage would repeat them.
     fn may_spread(&self, side: JoinSide) -> bool {
         use JoinType::*;
         match side {
@@ -55,7 +55,7 @@ impl Join {
         }
     }
 
-    /// The keys of one side in the join's output. A side that is filled up with NULLs has none.
+    /// Returns the sharding keys of one side in the join's output. A side that is padded with NULLs has none.
     fn keys_of(&self, side: JoinSide, keys: &[Key], left_columns: usize) -> Vec<Key> {
         use JoinType::*;
         let offset = match (side, self.kind) {
@@ -104,7 +104,7 @@ impl Placer<'_> {
         }
     }
 
-    /// A side that was cut has to come to the router before it is joined.
+    /// Gathers a side that has a per-storage limit, which must be applied globally before the join.
     fn settle(&mut self, child: Placed) -> DfResult<Placed> {
         match child.place {
             Place::Storages(Spread { limit: Some(_), .. }) => Ok(Placed::router(self.at_router(child)?)),
@@ -112,7 +112,7 @@ impl Placer<'_> {
         }
     }
 
-    /// No storage has all that it needs: the small side is sent along, or both come to the router.
+    /// Places a join that is not colocated: broadcasts the small side, or gathers both sides on the router.
     fn ship_or_meet(
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
@@ -128,7 +128,7 @@ impl Placer<'_> {
         let ship_right = can_stay(JoinSide::Left, &left) && is_small(right_size, left_size);
         let ship_left = can_stay(JoinSide::Right, &right) && is_small(left_size, right_size);
         let prefer_right = ship_right && (!ship_left || right_size <= left_size);
-        let (stays, goes, side) = match (prefer_right, ship_left) {
+        let (stays, broadcast, side) = match (prefer_right, ship_left) {
             (true, _) => (left, right, JoinSide::Left),
             (false, true) => (right, left, JoinSide::Right),
             (false, false) => {
@@ -137,16 +137,16 @@ impl Placer<'_> {
             }
         };
         let Placed { plan: stays, place: Place::Storages(mut spread) } = stays else {
-            return Err(wrap(Error::internal("a side that is to stay at the storages is not there")));
+            return Err(wrap(Error::internal("the sharded side of a broadcast join is not on the storages")));
         };
-        let goes = coalesced(self.at_router(goes)?);
+        let broadcast = coalesced(self.at_router(broadcast)?);
         let id = self.shipped;
         self.shipped += 1;
-        let rows = size(&goes).map(|(rows, _)| rows);
-        let sent: Arc<dyn ExecutionPlan> = Arc::new(ShippedExec::new(id, goes.schema(), rows));
-        spread.shipped.push((id, goes));
+        let rows = size(&broadcast).map(|(rows, _)| rows);
+        let broadcast_leaf: Arc<dyn ExecutionPlan> = Arc::new(ShippedExec::new(id, broadcast.schema(), rows));
+        spread.shipped.push((id, broadcast));
         spread.keys = join.keys_of(side, &spread.keys, left_columns);
-        let inputs = if side == JoinSide::Left { vec![stays, sent] } else { vec![sent, stays] };
+        let inputs = if side == JoinSide::Left { vec![stays, broadcast_leaf] } else { vec![broadcast_leaf, stays] };
         at_storages(rebuild(plan, inputs)?, spread)
     }
 }
@@ -156,7 +156,7 @@ fn at_storages(plan: Arc<dyn ExecutionPlan>, mut spread: Spread) -> DfResult<Pla
     Ok(Placed { plan, place: Place::Storages(spread) })
 }
 
-/// Whether both sides lie by the columns that they are joined on.
+/// Whether both sides are sharded by the join columns.
 fn meets(
     plan: &dyn ExecutionPlan,
     left: (&Arc<dyn ExecutionPlan>, &Spread),
@@ -176,8 +176,8 @@ fn size(plan: &Arc<dyn ExecutionPlan>) -> Size {
     Some((rows, bytes.unwrap_or(rows.saturating_mul(16 * plan.schema().fields().len().max(1)))))
 }
 
-fn is_small(goes: Size, stays: Size) -> bool {
-    let Some((rows, bytes)) = goes else { return false };
+fn is_small(broadcast: Size, stays: Size) -> bool {
+    let Some((rows, bytes)) = broadcast else { return false };
     let fits = rows <= SHIPPED_ROWS_MAX && bytes <= SHIPPED_BYTES_MAX;
     fits && (rows <= FEW_ROWS || stays.is_none_or(|(stay, _)| rows <= stay))
 }

@@ -1,4 +1,4 @@
-//! Sharding keys on their way up a plan: which columns of a subplan's output say at which storage a row is.
+//! Tracks sharding keys up a plan: the output columns of a subplan that determine which storage a row is on.
 
 use crate::engine::place::Spread;
 use crate::engine::run::scan::ScanExec;
@@ -10,7 +10,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use model::ColumnType;
 use std::sync::Arc;
 
-/// A sharding key: where its columns are in the output, and their declared types, in the order of the key.
+/// A sharding key: the output positions and declared types of its columns, in key order.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Key {
     pub columns: Vec<usize>,
@@ -18,13 +18,13 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// The key of a scan, when it reads all columns of it.
+    /// Returns the sharding key of a scan, if the scan reads all its columns.
     pub fn of_scan(scan: &ScanExec, key: &[usize]) -> Option<Self> {
         let columns = key.iter().map(|at| scan.projection.iter().position(|p| p == at)).collect::<Option<_>>()?;
         Some(Self { columns, types: key.iter().map(|at| scan.table.columns[*at].ty).collect() })
     }
 
-    /// The key with its columns elsewhere; None when one is gone.
+    /// Maps the key's columns to new positions; None if one is dropped.
     pub fn moved(&self, to: impl Fn(usize) -> Option<usize>) -> Option<Self> {
         let columns = self.columns.iter().map(|at| to(*at)).collect::<Option<_>>()?;
         Some(Self { columns, types: self.types.clone() })
@@ -35,7 +35,7 @@ impl Key {
     }
 }
 
-/// Keys above a node that keeps these columns of its input, in this order.
+/// Returns the keys above a node that keeps these columns of its input, in this order.
 pub(super) fn through_columns(keys: &[Key], projection: Option<&[usize]>) -> Vec<Key> {
     match projection {
         None => keys.to_vec(),
@@ -43,7 +43,7 @@ pub(super) fn through_columns(keys: &[Key], projection: Option<&[usize]>) -> Vec
     }
 }
 
-/// Keys above a projection. A column may come out more than once, also behind casts that keep its values: each
+/// Returns the keys above a projection. A column may be output several times, also through value-preserving casts; each
 /// combination is a key.
 pub(super) fn through_projection(keys: &[Key], projection: &ProjectionExec) -> Vec<Key> {
     const COMBINATIONS_MAX: usize = 8;
@@ -65,13 +65,13 @@ pub(super) fn through_projection(keys: &[Key], projection: &ProjectionExec) -> V
     out
 }
 
-/// Whether the expressions contain all columns of a key: then rows equal in them are at one storage.
+/// Whether the expressions include all columns of a key, so that rows with equal values are on one storage.
 pub(super) fn cover(keys: &[Key], exprs: &[Arc<dyn PhysicalExpr>]) -> bool {
     let has = |at: &usize| exprs.iter().any(|expr| column_of(expr) == Some(*at));
     keys.iter().any(|key| key.columns.iter().all(has))
 }
 
-/// What two sides of a UNION have in common.
+/// Returns the distribution of the union of two inputs.
 pub(super) fn in_common(a: Spread, b: Spread) -> Spread {
     let same_tier = a.is_tiered_like(&b);
     let has = |key: &Key| b.keys.iter().any(|other| other.columns == key.columns && other.hashes_like(key));
@@ -79,7 +79,7 @@ pub(super) fn in_common(a: Spread, b: Spread) -> Spread {
     Spread { like: a.like.filter(|_| same_tier), keys, limit: None, shipped: [a.shipped, b.shipped].concat() }
 }
 
-/// Whether a join on these pairs of columns finds all partners of a row at the row's own storage.
+/// Whether a join on these column pairs finds all matches of a row on the row's own storage.
 pub(super) fn meet(
     left: &Spread,
     right: &Spread,
@@ -100,7 +100,7 @@ fn column_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     expr.downcast_ref::<Column>().map(Column::index)
 }
 
-/// The column that an expression is, also behind a cast that keeps every value as it is.
+/// Returns the column that an expression refers to, looking through a value-preserving cast.
 fn exact_column_of(expr: &Arc<dyn PhysicalExpr>, input: &dyn ExecutionPlan) -> Option<usize> {
     let Some(cast) = expr.downcast_ref::<CastExpr>() else { return column_of(expr) };
     let at = column_of(cast.expr())?;
@@ -108,10 +108,10 @@ fn exact_column_of(expr: &Arc<dyn PhysicalExpr>, input: &dyn ExecutionPlan) -> O
     keeps_values(schema.fields().get(at)?.data_type(), cast.cast_type()).then_some(at)
 }
 
-/// Whether a cast changes no number. Whether numbers of the two types share buckets is the key types' affair.
+/// Whether a cast preserves every number. Whether the two types hash alike is checked separately, on the key types.
 fn keeps_values(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
-        // Narrowing fails for what does not fit, so that what passes is the same number.
+        // Narrowing fails on overflow, so any value that passes is unchanged.
         (DataType::Int16 | DataType::Int32 | DataType::Int64, DataType::Int16 | DataType::Int32 | DataType::Int64) => {
             true
         }

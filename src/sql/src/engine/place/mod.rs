@@ -1,20 +1,24 @@
-//! Where each part of a plan runs: the placement rule.
+//! The distribution planner: decides where each part of a physical plan runs.
 //!
-//! A plan comes from the engine as if all rows were here. It is walked from the leaves up, and of every subplan is known
-//! where it can run:
+//! DataFusion plans as if all rows were local. The plan is walked from the leaves up, and each subplan gets a location:
 //!
-//! - *anywhere*: it reads global tables only, and returns the same on every instance;
-//! - *at the storages*: run at each of them on its own buckets, the results together are the whole result, each row
-//!   once. The sharding keys that survived say which rows are sure to be at the same storage;
-//! - *at the router*: everything else.
+//! - *anywhere*: it reads only global tables, and returns the same rows on every instance;
+//! - *storages*: each storage runs it on its own buckets, and together they return each row exactly once. The sharding
+//!   keys that are still in its output tell which rows are on the same storage;
+//! - *router*: everything else.
 //!
-//! Where a node can not run at the storages although its input does, a `GatherExec` brings the rows over, as high in the
-//! plan as correctness allows: filters, projections, sorts, top-k, limits and aggregates (split in two, or whole when
-//! they group by a sharding key) stay below it, and so do joins on sharding keys and joins with what is anywhere. For
-//! other joins the smaller side is collected at the router and sent along, when it is small; else both come to the
-//! router.
+//! If a node cannot run on the storages but its input can, a `GatherExec` brings the rows to the router, as high in the
+//! plan as correctness allows. Filters, projections, sorts, top-k, limits and aggregates (in two phases, or in one if
+//! they group by a sharding key) stay below it. So do joins on sharding keys and joins with global tables. For other
+//! joins, a small side is collected on the router and broadcast with the fragment; otherwise both sides are gathered.
 //!
-//! Bucket placement is never shown to the engine as `Partitioning::Hash`: it would take it for its own hash function.
+//! For `SELECT city, count(*) FROM users WHERE age > 30 GROUP BY city`, with `users` sharded by `id`:
+//!
+//! 1. The scan and the filter run on the storages.
+//! 2. `city` is not a sharding key, so each storage computes partial counts.
+//! 3. A gather brings them to the router, which computes the final counts.
+//!
+//! Sharding is never declared to DataFusion as `Partitioning::Hash`: it would assume its own hash function.
 
 mod aggregate;
 mod join;
@@ -48,14 +52,14 @@ use model::{Distribution, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What placement may do.
+/// Options of the distribution planner.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceOptions {
-    /// Whether the small side of a join may be sent along with a fragment.
+    /// Whether the small side of a join may be broadcast with a fragment.
     pub ship: bool,
 }
 
-/// Places a plan: what is returned runs at the router, fragments in it at the storages.
+/// Distributes a plan. The returned plan runs on the router, and the fragments below its gathers on the storages.
 pub fn place(
     plan: Arc<dyn ExecutionPlan>,
     schema: &dyn Schema,
@@ -66,8 +70,8 @@ pub fn place(
     order::finish(placer.at_router(placed)?)
 }
 
-/// The plan with joins that yield now and then. The engine sees to it that leaves do; a join makes many rows of the few
-/// that it has read, and a query that was cancelled would go on with them.
+/// Makes joins yield periodically. DataFusion does this only for leaves, but a join can produce many rows from few
+/// input rows, and a cancelled query would keep running meanwhile.
 fn yielding(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     let wrapped = plan.transform_up(&mut |node| match join::is_join(&*node) {
         true => Ok(Transformed::yes(Arc::new(CooperativeExec::new(node)) as Arc<dyn ExecutionPlan>)),
@@ -79,11 +83,11 @@ fn yielding(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
 struct Placer<'a> {
     schema: &'a dyn Schema,
     options: PlaceOptions,
-    /// Numbers what is sent along.
+    /// The id of the next broadcast input.
     shipped: u32,
 }
 
-/// A subplan and where it can run.
+/// A subplan and the location where it can run.
 struct Placed {
     plan: Arc<dyn ExecutionPlan>,
     place: Place,
@@ -95,17 +99,18 @@ enum Place {
     Router,
 }
 
-/// How rows lie over the storages.
+/// The distribution of a subplan's rows over the storages.
 #[derive(Clone, Default)]
 struct Spread {
-    /// A table whose tiers and rules say where `keys` are; None when rows of tables that differ in them are mixed.
+    /// A table whose tiers and rules determine where `keys` are stored; None if the rows come from tables that differ
+    /// in these.
     like: Option<Arc<Table>>,
-    /// Rows that are equal in all columns of one of these are at the same storage.
+    /// Rows that are equal in all columns of one of these keys are on the same storage.
     keys: Vec<Key>,
-    /// The number of rows that each storage has cut its own to, and the cut has to be made over all of them before
-    /// anything else looks at the rows.
+    /// The limit that each storage has applied to its own rows. It must be applied again to all rows together before
+    /// any other node reads them.
     limit: Option<usize>,
-    /// What has to be sent along.
+    /// The plans whose rows are broadcast with the fragment, by id.
     shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
 }
 
@@ -141,7 +146,7 @@ impl Placer<'_> {
         match (children.pop(), children.is_empty()) {
             (Some(Placed { plan: input, place: Place::Storages(spread) }), true) => self.unary(plan, input, spread),
             (last, _) => {
-                // A node of several inputs that is not known to this rule.
+                // An unknown node with several inputs runs on the router.
                 children.extend(last);
                 let inputs = children.into_iter().map(|child| self.at_router(child)).collect::<DfResult<_>>()?;
                 Ok(Placed::router(rebuild(plan, inputs)?))
@@ -149,7 +154,7 @@ impl Placer<'_> {
         }
     }
 
-    /// A node of one input that is at the storages.
+    /// Places a node whose only input runs on the storages.
     fn unary(
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
@@ -157,24 +162,24 @@ impl Placer<'_> {
         spread: Spread,
     ) -> DfResult<Placed> {
         if plan.is::<CooperativeExec>() && join::is_join(&*input) {
-            // Part of the join, also when that is cut.
+            // This node belongs to the join, even if the join has a limit.
             return Ok(Placed { plan: rebuild(plan, vec![input])?, place: Place::Storages(spread) });
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let keys = keys::through_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
-            // The router drops most rows that the storages have kept under a limit: no expression may fail on those.
+            // The router drops most rows that pass a storage's limit, and no expression may fail on those.
             let is_too_early = spread.limit.is_some() && projections::computes(&*plan);
-            // The columns that the rows are still to be merged by must not be lost.
+            // The columns by which the gather will merge the rows must be kept.
             let keeps_order = order::to_keep(&*projected).is_some() || order::to_keep(&*input).is_none();
             if keeps_order && !is_too_early {
-                // Row by row: the only node that may stand above a cut.
+                // A projection works row by row, so it is the only node allowed above a per-storage limit.
                 return Ok(Placed { plan: projected, place: Place::Storages(Spread { keys, ..spread }) });
             }
             let gathered = self.gather(input, spread)?;
             return Ok(Placed::router(rebuild(plan, vec![gathered])?));
         }
-        // A filter may cut off columns too; it is rarely above a sort.
+        // A filter may drop sort columns too. It is rarely above a sort, so simply gather first.
         if spread.limit.is_some() || (plan.is::<FilterExec>() && order::to_keep(&*input).is_some()) {
             let gathered = self.gather(input, spread)?;
             return Ok(Placed::router(rebuild(plan, vec![gathered])?));
@@ -197,7 +202,7 @@ impl Placer<'_> {
         Ok(Placed { plan, place: Place::Storages(Spread { keys, limit, ..spread }) })
     }
 
-    /// LIMIT: every storage sends as many rows as may be needed, the router counts them.
+    /// Places a LIMIT: each storage sends at most limit + offset rows, and the router applies the limit.
     fn limit(
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
@@ -215,7 +220,8 @@ impl Placer<'_> {
         Ok(Placed::router(rebuild(plan, vec![gathered])?))
     }
 
-    /// UNION ALL: what is spread over the storages is united there. The rest must not come from each of them.
+    /// Places a UNION ALL. Sharded inputs are united on the storages. The others are read on the router, or each
+    /// storage would repeat their rows.
     fn union(&mut self, children: Vec<Placed>) -> DfResult<Placed> {
         let (mut spread, mut rest) = (Vec::new(), Vec::new());
         for child in children {
@@ -247,7 +253,7 @@ impl Placer<'_> {
         }
     }
 
-    /// Puts the boundary above a subplan.
+    /// Puts a gather above a subplan that runs on the storages.
     fn gather(&self, plan: Arc<dyn ExecutionPlan>, spread: Spread) -> DfResult<Arc<dyn ExecutionPlan>> {
         let plan = coalesced(plan);
         let order = order::to_keep(&*plan);
@@ -255,7 +261,7 @@ impl Placer<'_> {
         Ok(Arc::new(GatherExec::new(plan, targets, order, spread.limit, spread.shipped)))
     }
 
-    /// The replicasets that own buckets which some scan of the fragment needs.
+    /// Returns the replicasets that own buckets which some scan of the fragment needs.
     fn targets(&self, fragment: &Arc<dyn ExecutionPlan>) -> DfResult<Vec<Target>> {
         let mut targets: BTreeMap<_, Target> = BTreeMap::new();
         fragment.apply(&mut |node| {
@@ -306,7 +312,7 @@ fn leaf(plan: Arc<dyn ExecutionPlan>) -> Placed {
     Placed { plan, place }
 }
 
-/// A node whose inputs are all anywhere or at the router.
+/// Places a node none of whose inputs runs on the storages.
 fn together(plan: Arc<dyn ExecutionPlan>, children: Vec<Placed>) -> DfResult<Placed> {
     let anywhere = children.iter().all(|child| matches!(child.place, Place::Anywhere)) && answers_the_same(&plan)?;
     let inputs = children.into_iter().map(|child| child.plan).collect();
@@ -314,8 +320,8 @@ fn together(plan: Arc<dyn ExecutionPlan>, children: Vec<Placed>) -> DfResult<Pla
     Ok(Placed { plan, place: if anywhere { Place::Anywhere } else { Place::Router } })
 }
 
-/// Whether a node gives the same rows on every instance from the same rows: not when it cuts or numbers rows whose
-/// order is not fixed, nor when it calls random functions.
+/// Whether a node returns the same rows on every instance, given the same input. It does not if it limits or numbers
+/// rows in an unspecified order, or calls volatile functions.
 fn answers_the_same(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
     let is_known = plan.is::<FilterExec>()
         || plan.is::<ProjectionExec>()
@@ -335,7 +341,7 @@ fn answers_the_same(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
     Ok(!volatile)
 }
 
-/// Whether a node of one input can run at the storages as it is, and the keys that are left above it.
+/// Returns the sharding keys in the output of a single-input node, if it can run on the storages unchanged.
 fn stays(plan: &dyn ExecutionPlan, keys: &[Key]) -> Option<Vec<Key>> {
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         return Some(keys::through_columns(keys, filter.projection().as_deref()));
@@ -355,12 +361,12 @@ fn can_be_sent(function: &dyn WindowExpr) -> bool {
     ![" FILTER (", "IGNORE NULLS"].iter().any(|clause| function.name().contains(clause))
 }
 
-/// Nodes that pass rows on as they are.
+/// Whether a node passes rows through unchanged.
 fn is_pipe(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<CooperativeExec>() || plan.is::<CoalescePartitionsExec>()
 }
 
-/// How many rows a LIMIT skips and lets through.
+/// Returns the offset and the row count of a LIMIT node.
 fn limit_of(plan: &dyn ExecutionPlan) -> Option<(usize, Option<usize>)> {
     if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() {
         return Some((limit.skip(), limit.fetch()));

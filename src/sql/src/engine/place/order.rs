@@ -1,7 +1,8 @@
-//! The order of rows in a placed plan.
+//! Tracks the order of rows in a distributed plan.
 //!
-//! Rows are in an order only above a sort, and only as far as the nodes between pass them on one by one. What DataFusion infers
-//! beyond that (from constants, equalities, joins, groups and window functions) is often wrong, and nothing may act on it.
+//! Rows count as ordered only above a sort, and only through nodes that pass them on one by one. Any order that
+//! DataFusion infers beyond that (from constants, equalities, joins, groups and window functions) is often wrong, and
+//! nothing may rely on it.
 
 use crate::engine::plan::hiding::HidingExec;
 use crate::engine::plan::sorts::window_functions;
@@ -22,14 +23,14 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use generics::Tree;
 use std::sync::Arc;
 
-/// The order that the rows of a fragment have to keep on their way to the router. That of a window's own sort is not needed
-/// above the window.
+/// Returns the order that a fragment's rows must keep on their way to the router. The order of a window's own sort is
+/// not needed above the window.
 pub(super) fn to_keep(plan: &dyn ExecutionPlan) -> Option<LexOrdering> {
     order_of(plan, false)
 }
 
-/// The plan without sorts of rows that are sorted already, and with the inputs of the other sorts and of groupings hidden: these
-/// would skip work by what DataFusion infers.
+/// Removes sorts of rows that are already sorted. Hides the input properties of other sorts and of groupings, which
+/// would skip work based on DataFusion's inferences.
 pub(super) fn finish(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     let finished = plan.transform_up(&mut |node| {
         if let Some(sort) = node.downcast_ref::<SortExec>()
@@ -58,7 +59,7 @@ fn is_redundant(sort: &SortExec) -> DfResult<bool> {
     let (input, wanted) = (sort.input(), sort.expr());
     let is_sorted = order_of(&**input, true).is_some_and(|order| order.starts_with(wanted));
     let is_stable = !wanted.iter().any(|key| is_volatile(&key.expr));
-    // A window above the sort finds its partitions by what DataFusion knows.
+    // A window above the sort finds its partitions from the order that DataFusion knows.
     Ok(is_sorted && is_stable && input.equivalence_properties().ordering_satisfy(wanted.clone())?)
 }
 
@@ -89,7 +90,7 @@ fn order_of(node: &dyn ExecutionPlan, through_windows: bool) -> Option<LexOrderi
     keeps_order.then(of_input)?
 }
 
-/// An order of a node's input in terms of the node's columns, which are `outputs`. None when a key is lost.
+/// Expresses an input order in terms of the node's output columns, `outputs`. None if a sort key is dropped.
 fn projected(order: &LexOrdering, outputs: &[Arc<dyn PhysicalExpr>], node: &dyn ExecutionPlan) -> Option<LexOrdering> {
     let schema = node.schema();
     let mut is_lost = false;

@@ -1,8 +1,9 @@
 //! Security barriers: conditions that could fail stay outside a view that hides rows from its reader.
 //!
-//! Pushed into the view, `CAST(body AS INT) > 5` would be computed for rows that the view leaves out, and its error would
-//! show their values. The front gives such a view the alias `BARRIER`. Only leakproof conditions pass it: those that have
-//! a value for every row. They are the ones that find keys and indexes, so a lookup through a view stays a lookup.
+//! If `CAST(body AS INT) > 5` were pushed into the view, it would be evaluated for hidden rows, and its error message
+//! would reveal their values. The SQL front end gives such a view the alias `BARRIER`. Only leakproof conditions, which
+//! cannot fail for any row, are pushed through it. These include the conditions that select keys and indexes, so a
+//! lookup through a view remains a lookup.
 
 use crate::engine::plan::guards::may_fail;
 use crate::syntax::BARRIER;
@@ -14,18 +15,18 @@ use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator};
 use generics::Tree;
 use std::sync::Arc;
 
-/// Functions that fail for no arguments.
+/// Functions that never fail, whatever their arguments.
 const LEAKPROOF: [&str; 6] = ["apart", "as_written", "coalesce", "lower", "trim_padding", "upper"];
 
 pub enum Barrier {
-    /// The top of the plan is a filter that has to stay where it is.
+    /// The top of the plan is a filter that must not be pushed down.
     Holds(Transformed<LogicalPlan>),
     Passes(LogicalPlan),
 }
 
-/// Splits the filters right above a barrier: leakproof conditions go into a filter below the others, to be pushed on.
+/// Splits the filters directly above a barrier. Leakproof conditions go into a lower filter, which may be pushed down.
 pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
-    // The engine's rule joins filters that stand one above the other, and pushes them as one.
+    // DataFusion's rule merges adjacent filters and pushes them down as one.
     let (mut below, mut conditions) = (&plan, Vec::new());
     while let LogicalPlan::Filter(filter) = below {
         conditions.splice(..0, split_conjunction(&filter.predicate).into_iter().cloned());
@@ -46,7 +47,7 @@ fn is_safe_within(expr: &Expr, plan: &LogicalPlan) -> bool {
     is_leakproof(expr, plan.schema()) && expr.column_refs().into_iter().all(|column| is_safe_column(column, plan))
 }
 
-/// On its way down a condition gets the expressions that its columns stand for.
+/// Whether a column's defining expression is leakproof. Pushdown substitutes it into the condition.
 fn is_safe_column(column: &Column, plan: &LogicalPlan) -> bool {
     let Some(at) = plan.schema().maybe_index_of_column(column) else { return false };
     let by_position = |input: &LogicalPlan| is_safe_column(&input.schema().qualified_field(at).into(), input);

@@ -1,7 +1,8 @@
-//! Joins whose conditions have a CASE.
+//! Keeps the branches of a CASE in a join condition from being evaluated early.
 //!
-//! The engine computes the parts of a condition that are about one side of a join once for each row of that side, before the
-//! join; also the branches of a CASE, which may fail where the CASE does not choose them.
+//! DataFusion's projection pushdown evaluates the parts of a join condition that use only one side before the join, for
+//! every row of that side. This includes CASE branches, which may fail for rows where they are not chosen: `a JOIN b ON
+//! CASE WHEN a.x < b.y THEN 10 / b.y > 1 END`.
 
 use crate::engine::plan::projections;
 use datafusion::common::config::ConfigOptions;
@@ -13,7 +14,8 @@ use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use generics::Tree;
 use std::sync::Arc;
 
-/// The engine's rule that pushes projections down, without those parts where a plan has such a join.
+/// Wraps DataFusion's projection pushdown. Uses our restricted version if the plan has such a join, or a projection
+/// that is unsafe to push down.
 #[derive(Debug)]
 pub struct BranchesStay(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

@@ -1,14 +1,15 @@
-//! Values that are computed once for a row and read in several places: arguments of users' functions, and volatile
-//! operands of expressions that the optimiser writes out twice, such as BETWEEN and `coalesce`.
+//! Computes a value once per row when it is read in several places. This applies to arguments of user-defined
+//! functions, and to volatile operands that the optimiser duplicates, as in `random() BETWEEN 0.1 AND 0.2` or
+//! `coalesce`.
 //!
 //! Each such value becomes a column of a projection below the node that reads it. `resolve::calls` marks the arguments:
-//! `with_arguments(body, id, value, ...)` is `body`, in which `argument(NULL, id)` stands for `value`. The planner has
-//! moved aggregates, window functions and `unnest` in the values to the caller's nodes by then.
+//! `with_arguments(body, id, value, ...)` means `body`, in which `argument(NULL, id)` stands for `value`. By then the
+//! planner has moved aggregates, window functions and `unnest` in the values to the caller's nodes.
 //!
 //! A subquery that reads such a column is correlated, and `unnest` reads the outer rows of a correlated subquery twice.
-//! So these rows are materialized first (`once`), as are all volatile rows around a correlated subquery. A
-//! volatile subquery that is correlated, or part of a function, also reads a random key of the row. That makes it run for
-//! each row, and not once for all rows with equal outer values.
+//! So these rows are materialized first (`materialize`), as are all volatile outer rows of a correlated subquery. A
+//! volatile subquery that is correlated, or part of a function, also reads a random key of the outer row. This makes it
+//! run for each row, and not once for all rows with equal outer values.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
@@ -44,7 +45,7 @@ pub const ARGUMENT: &str = "argument";
 
 /// The prefix of the names of the added columns.
 const COLUMN: &str = "__argument_";
-/// An argument of more parts than these is not copied to each place that reads it.
+/// An argument with more expression nodes than this becomes a column instead of being copied to each use.
 const COPIED_PARTS_MAX: usize = 32;
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
@@ -64,9 +65,10 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     FUNCTIONS.clone()
 }
 
-/// None of the functions is left in a plan that runs. They are reached only where the planner evaluates a constant.
+/// The implementation of the marker functions. They never remain in an executed plan, so this is reached only when the
+/// planner evaluates a constant.
 fn not_constant(_: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    Err(unsupported("generate_series in FROM takes constants, and this argument of a function differs by row"))
+    Err(unsupported("generate_series in FROM requires constants, but this function argument varies by row"))
 }
 
 fn unsupported(message: &str) -> DataFusionError {
@@ -77,7 +79,7 @@ fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {
     name.and_then(|name| parse_type(name.try_as_str()??)).map_or_else(|| wrong_types(AS_NUMERIC), Ok)
 }
 
-/// The decimal type that holds all values of an exact number's type.
+/// Returns the decimal type that holds all values of an exact numeric type.
 fn exact(ty: &DataType) -> Option<DataType> {
     as_decimal(ty).filter(|_| !ty.is_null())
 }
@@ -88,7 +90,7 @@ fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
 }
 
-/// The expression that replaces `as_numeric(value, 'type')`, given the type of the value.
+/// Returns the expression that replaces `as_numeric(value, 'type')`, given the type of the value.
 pub fn numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
     let from = value.get_type(schema)?;
     Ok(match exact(&from) {
@@ -98,9 +100,9 @@ pub fn numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Ex
     })
 }
 
-/// The plan with columns for the values that are computed once.
+/// Adds a column to the plan for each value that must be computed once per row.
 ///
-/// Errors: `Unsupported` where a subquery reads such a value of rows that can not be materialized.
+/// Errors: `Unsupported` if a subquery reads such a value from rows that cannot be materialized.
 pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
         return Ok(plan);
@@ -113,12 +115,12 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(plan)
 }
 
-/// Whether a column holds an argument of a function. An aggregate of it alone belongs to the function's query.
+/// Whether a column holds a function argument. An aggregate over only such columns belongs to the function's query.
 pub fn is_argument(column: &Column) -> bool {
     column.relation.is_none() && column.name.starts_with(COLUMN)
 }
 
-/// Whether a part of an expression of a plan, or of its subqueries, is of a kind.
+/// Whether any subexpression in a plan or its subqueries satisfies a predicate.
 fn any_expr(plan: &LogicalPlan, is: &dyn Fn(&Expr) -> bool) -> DfResult<bool> {
     let mut found = false;
     plan.apply_deep(&mut |node| {
@@ -146,13 +148,13 @@ fn arguments_of<'e>(expr: &'e Expr, function: &str) -> Option<&'e [Expr]> {
     }
 }
 
-/// Whether the expression reads a value several times that has to be computed once.
+/// Whether the expression reads a value several times that must be computed only once.
 fn is_shared(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) => match call.func.name() {
             WITH_ARGUMENTS => true,
             "coalesce" | "nvl" | "nvl2" | "nullif" => call.args.iter().rev().skip(1).any(Expr::is_volatile),
-            // A boolean becomes a CASE there.
+            // These functions turn a boolean argument into a CASE, which reads it twice.
             "concat" | "concat_ws" => call.args.iter().any(|arg| is_condition(arg) && arg.is_volatile()),
             _ => false,
         },
@@ -192,13 +194,14 @@ fn parts(expr: &Expr) -> DfResult<usize> {
     Ok(count)
 }
 
-/// Without the internal column of grouping sets, which is gone once `grouping` is resolved.
+/// Returns the columns of a plan, without the internal column of grouping sets, which is removed once `grouping` is
+/// resolved.
 fn columns(plan: &LogicalPlan) -> Vec<Column> {
     plan.schema().columns().into_iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).collect()
 }
 
 struct Binder {
-    /// Names that were given away.
+    /// The number of names generated so far.
     names: usize,
 }
 
@@ -233,22 +236,23 @@ impl Binder {
         Ok(Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::new() }))
     }
 
-    /// The other conditions go first: they may choose an index, and leave fewer rows to materialize.
+    /// Builds a filter. Conditions without shared values go below: they may use an index, and leave fewer rows to
+    /// materialize.
     fn filter(&mut self, predicate: Expr, input: LogicalPlan) -> DfResult<LogicalPlan> {
         let (shared, others): (Vec<Expr>, Vec<Expr>) =
             split_conjunction_owned(predicate).into_iter().partition(has_shared);
         self.with_columns(filtered(filtered(input, others)?, shared)?)
     }
 
-    /// The node above inputs that compute its shared values.
+    /// Rebuilds a node on inputs that compute its shared values as columns.
     fn with_columns(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
-        let shown = columns(&node);
+        let visible = columns(&node);
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
         let node = map_named(node, &mut |expr| self.expression(expr, &mut inputs))?;
-        above(node, inputs, shown)
+        above(node, inputs, visible)
     }
 
-    /// Outer calls go first: the arguments of inner ones may read theirs.
+    /// Binds the shared values of an expression. Outer calls go first: the arguments of inner calls may read theirs.
     fn expression(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS) {
             return self.call(body.clone(), passed, inputs);
@@ -258,8 +262,8 @@ impl Binder {
         if is_shared { self.without_volatile(expr, inputs) } else { Ok(expr) }
     }
 
-    /// The expression with a column for each volatile function. These take no arguments and can not fail, so it does no
-    /// harm that they are computed for rows that a CASE leaves out.
+    /// Replaces each volatile function call with a column. These functions take no arguments and cannot fail, so it is
+    /// harmless to compute them for rows that a CASE skips.
     fn without_volatile(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         let changed = expr.transform_up(&mut |part| match part.is_volatile_node() {
             true => Ok(Transformed::yes(Expr::Column(self.add_column(part, inputs)?.1))),
@@ -268,7 +272,7 @@ impl Binder {
         Ok(changed.data)
     }
 
-    /// The body of a call, reading its arguments. `passed` are pairs of an id and a value.
+    /// Returns the body of a call with its arguments bound. `passed` holds pairs of an id and a value.
     fn call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         for pair in passed.chunks_exact(2) {
             let is_meant = |part: &Expr| arguments_of(part, ARGUMENT).is_some_and(|args| args.get(1) == pair.first());
@@ -287,7 +291,7 @@ impl Binder {
         if has_volatile_subquery(&body) { self.for_each_row(body, inputs) } else { Ok(body) }
     }
 
-    /// A column with the value of a body whose subqueries are volatile.
+    /// Adds a column that evaluates a body with volatile subqueries for each row, and returns it.
     fn for_each_row(&mut self, body: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         let body = match inputs {
             // Equal subqueries would share one value.
@@ -307,14 +311,17 @@ impl Binder {
         Ok(Expr::Column(self.add_column(body, inputs)?.1))
     }
 
-    /// Adds a column to the input that has all that the value reads. Returns the position of the input too.
+    /// Adds a column to the input that has all columns which the value reads. Returns that input's position and the
+    /// column.
     fn add_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(usize, Column)> {
         let mut read = read_by_subqueries(&value)?;
         read.extend(value.column_refs().into_iter().cloned());
         read.retain(|column| inputs.iter().any(|input| input.schema().has_column(column)));
         let Some(at) = inputs.iter().position(|input| read.iter().all(|column| input.schema().has_column(column)))
         else {
-            return Err(unsupported("a volatile call of a function in ON of an outer join reads both sides of it"));
+            return Err(unsupported(
+                "a volatile function call in ON of an outer join cannot reference both sides of the join",
+            ));
         };
         let name = self.name(COLUMN);
         let exprs = columns(&inputs[at]).into_iter().map(Expr::Column).chain([value.alias(&name)]);
@@ -322,7 +329,7 @@ impl Binder {
         Ok((at, Column::new_unqualified(name)))
     }
 
-    /// Adds a column that subqueries read. Returns it, and their reference to it.
+    /// Adds a column for subqueries to read. Returns the column and an outer reference to it.
     fn add_outer_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(Column, Expr)> {
         let (at, column) = self.add_column(value, inputs)?;
         inputs[at] = self.materialized(inputs[at].clone())?;
@@ -340,7 +347,7 @@ impl Binder {
             Some(input) if is_needed && !is_one_row(input) && can_be_materialized(input)? => {}
             _ => return Ok(node),
         }
-        let shown = columns(&node);
+        let visible = columns(&node);
         let node = match node {
             // The other conditions go first: they may choose an index, and leave fewer rows to materialize.
             LogicalPlan::Filter(filter) => {
@@ -355,16 +362,16 @@ impl Binder {
         let with_key = |part: &Expr| keyed(part, &key);
         if let [_, lateral] = &mut inputs[..] {
             *lateral = replaced_in_plan(lateral.clone(), &with_key)?;
-            return above(node, inputs, shown);
+            return above(node, inputs, visible);
         }
         let mut in_subquery = |part: Expr| match subquery_of(&part).is_some_and(needs_row_key) {
             true => replaced_in_subqueries(part, &with_key).map(Transformed::yes),
             false => Ok(Transformed::no(part)),
         };
-        above(map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))?, inputs, shown)
+        above(map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))?, inputs, visible)
     }
 
-    /// Materializes the volatile rows that a node's correlated subqueries are computed for.
+    /// Materializes a node's input if it is volatile and the node has correlated subqueries.
     fn with_stable_inputs(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         let is_lateral = matches!(&node, LogicalPlan::Join(join) if lateral_of(join).is_some());
         if !is_lateral && !node.expressions().iter().any(has_correlated_subquery) {
@@ -387,7 +394,7 @@ impl Binder {
         node.map_data(LogicalPlan::recompute_schema)
     }
 
-    /// The same rows under the same names, computed before the rest of the query.
+    /// Marks a plan to be computed before the rest of the query. Its columns keep their names.
     fn materialized(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let table = TableReference::bare(self.name(once::ALWAYS));
         let names = columns(&plan);
@@ -400,15 +407,15 @@ impl Binder {
     }
 }
 
-/// A node above inputs with more columns. `shown` are the columns that it had.
-fn above(node: LogicalPlan, inputs: Vec<LogicalPlan>, shown: Vec<Column>) -> DfResult<LogicalPlan> {
+/// Rebuilds a node on inputs that have extra columns. `visible` are the output columns that it must keep.
+fn above(node: LogicalPlan, inputs: Vec<LogicalPlan>, visible: Vec<Column>) -> DfResult<LogicalPlan> {
     let mut inputs = inputs.into_iter();
     let node = node.map_children(&mut |old| Ok(Transformed::yes(inputs.next().unwrap_or(old))))?;
     let node = node.data.recompute_schema()?;
-    // A node that passes its input on passes the new columns on too.
-    match columns(&node).len() == shown.len() {
+    // A node that passes its input through also passes the new columns, so project them away.
+    match columns(&node).len() == visible.len() {
         true => Ok(node),
-        false => LogicalPlanBuilder::from(node).project(shown.into_iter().map(Expr::Column))?.build(),
+        false => LogicalPlanBuilder::from(node).project(visible.into_iter().map(Expr::Column))?.build(),
     }
 }
 
@@ -423,7 +430,7 @@ fn is_materialized(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(once::ALWAYS))
 }
 
-/// Whether a plan may give other rows when it is read again.
+/// Whether a plan may return different rows when it is read again.
 fn has_volatile_rows(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply(&mut |node| {
@@ -441,13 +448,15 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// A volatile function that reads the key of an outer row, and so is computed for each of them. None for all else.
+/// Makes a volatile call depend on the key of the outer row, so that it is evaluated for each row. Returns None for any
+/// other expression.
 fn keyed(part: &Expr, key: &Expr) -> Option<Expr> {
     let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
     part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
 }
 
-/// Whether a subquery is volatile and correlated, and has no key of the outer row yet, as those of functions have.
+/// Whether a subquery is volatile and correlated, and does not yet read a key of the outer row, as those in functions
+/// do.
 fn needs_row_key(subquery: &Subquery) -> bool {
     let is_without_key = |outer: Vec<Outer>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));
     is_volatile(&subquery.subquery) && free(&subquery.subquery).is_ok_and(is_without_key)
@@ -461,26 +470,26 @@ fn can_be_materialized(plan: &LogicalPlan) -> DfResult<bool> {
     Ok(free(plan)?.is_empty() && !reads_work_table(plan)?)
 }
 
-/// Rows that depend on an outer query, or on the step of a recursive one, can not be computed first. They are read
-/// twice then, which is right unless they are volatile.
+/// Rejects rows that are marked for materialization but depend on an outer query or on a recursive step. They cannot be
+/// computed first, so they are read twice, which is correct only if they are not volatile.
 fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
     if !is_materialized(node) {
         return Ok(());
     }
     if reads_work_table(node)? {
-        let message = "in WITH RECURSIVE, a function with a subquery can not be volatile, nor take a volatile or \
+        let message = "in WITH RECURSIVE, a function with a subquery cannot be volatile, nor take a volatile or \
                        aggregated argument";
         return Err(unsupported(message));
     }
     if !free(node)?.is_empty() && is_volatile(node) {
-        let message = "in a correlated subquery, a function with a subquery can not be volatile, nor take a volatile \
+        let message = "in a correlated subquery, a function with a subquery cannot be volatile, nor take a volatile \
                        argument";
         return Err(unsupported(message));
     }
     Ok(())
 }
 
-/// Whether the plan is part of the recursive term of a query around it.
+/// Whether the plan is part of the recursive term of an enclosing query.
 fn reads_work_table(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply(&mut |node| {

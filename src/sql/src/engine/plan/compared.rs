@@ -1,5 +1,7 @@
-//! Comparisons that mean what PostgreSQL's do: CHAR(n) without padding, literals as values of the type beside them,
-//! floats beside other numbers, dates beside timestamps.
+//! PostgreSQL's rules for comparing values of different types.
+//!
+//! CHAR(n) is compared without padding, a quoted literal takes the type of the other side (`id = '5'`), and floats and
+//! dates are converted as in PostgreSQL when compared with other numbers and timestamps.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
@@ -20,7 +22,7 @@ use model::value::parse_uuid;
 use model::{Code, ColumnType, Error, Value};
 use std::sync::Arc;
 
-/// Both sides of a comparison, such that the engine compares what is meant.
+/// Converts both sides of a comparison so that DataFusion compares them as PostgreSQL does.
 pub fn comparable(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr, Expr)> {
     let (Some(l), Some(r)) = (field_of(&left, schema), field_of(&right, schema)) else { return Ok((left, right)) };
     if is_text(l.data_type()) && is_number(r.data_type()) || is_number(l.data_type()) && is_text(r.data_type()) {
@@ -47,7 +49,7 @@ pub fn comparable(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr,
     }
 }
 
-/// CHAR(n) and a literal: the literal is padded too, so that an index may be used; a longer one equals nothing.
+/// Pads a literal that is compared with CHAR(n), so that an index can be used. A longer literal equals no value.
 fn padded(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
     let text = text_literal(&literal).unwrap_or_default().trim_end_matches(' ').to_owned();
     match (length as usize).checked_sub(text.chars().count()) {
@@ -63,7 +65,7 @@ fn as_uuid(expr: Expr) -> DfResult<Expr> {
     }
 }
 
-/// A literal beside a value of another type is read as one of that type; other texts do not compare with numbers.
+/// Converts a string literal to the type of the other side. Other strings cannot be compared with numbers.
 fn typed(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)> {
     if floats::is_beside_other(l.data_type(), r.data_type()) {
         return Ok(match l.data_type().is_floating() {
@@ -75,7 +77,7 @@ fn typed(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)
     if let (Some(a), Some(b)) = (kind_of(l.data_type()), kind_of(r.data_type()))
         && a != b
     {
-        let message = format!("a {a} does not compare with a {b}");
+        let message = format!("cannot compare {a} with {b}");
         return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
     if left_is_text == right_is_text {
@@ -93,7 +95,7 @@ fn typed(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)
     Ok((left, right))
 }
 
-/// Refuses a text beside a number or a boolean.
+/// Rejects a comparison of a string with a number or a boolean.
 pub fn check_kinds(l: &Field, r: &Field) -> DfResult<()> {
     let number = match (l.data_type(), r.data_type()) {
         (text, number) if is_text(text) && is_number(number) => number,
@@ -101,7 +103,7 @@ pub fn check_kinds(l: &Field, r: &Field) -> DfResult<()> {
         _ => return Ok(()),
     };
     let ty = column_type_of(number).map_or_else(|| number.to_string(), |ty| ty.to_string());
-    let message = format!("a text does not compare with a value of type {ty}");
+    let message = format!("cannot compare text with {ty}");
     Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")))
 }
 
@@ -109,7 +111,7 @@ fn is_number(ty: &DataType) -> bool {
     ty.is_numeric() || *ty == DataType::Boolean
 }
 
-/// Kinds of values that do not compare with one another; None for those that may.
+/// Returns the category of a type. Values of different categories cannot be compared; None means no restriction.
 pub fn kind_of(ty: &DataType) -> Option<&'static str> {
     match ty {
         DataType::Boolean => Some("boolean"),
@@ -131,7 +133,7 @@ fn number_like(text: &Expr, ty: ColumnType) -> ColumnType {
     }
 }
 
-/// A date as its midnight: the engine would count in nanoseconds, which end in 2262.
+/// Casts a date to a timestamp in microseconds. DataFusion would use nanoseconds, which overflow in 2262.
 fn at_midnight(expr: Expr, schema: &DFSchema) -> Expr {
     match expr.get_type(schema) {
         Ok(DataType::Date32) => cast(expr, DataType::Timestamp(TimeUnit::Microsecond, None)),
@@ -141,8 +143,8 @@ fn at_midnight(expr: Expr, schema: &DFSchema) -> Expr {
 
 pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema) -> DfResult<Expr> {
     if list.len() > 1 && matches!(expr.get_type(schema), Ok(DataType::Float32)) {
-        // PostgreSQL makes an array of several constants, of the type that holds them and what is looked for. Columns of
-        // queries outside are constants there.
+        // PostgreSQL puts several constants into an array of the common type of them and the tested value. Columns of
+        // outer queries count as constants.
         let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().partition(|item| !item.any_column_refs());
         let types: Vec<DataType> =
             constants.iter().map(|item| item.get_type(schema).unwrap_or(DataType::Null)).collect();
@@ -164,12 +166,12 @@ pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema
         .any(|e| matches!(e.get_type(schema), Ok(DataType::Float64)));
     let stays = |(side, item): &(Expr, Expr)| {
         let is_constant = matches!(item, Expr::Literal(..));
-        // Of two lists about the same the engine makes one, as if NULL were a value.
+        // DataFusion merges two lists on the same expression as if NULL were an ordinary value.
         let may_be_null = item.nullable(schema).unwrap_or(true);
         *side == first && !may_be_null && (is_constant || !is_of_floats && !differs_by_row(item))
     };
-    let (listed, apart): (Vec<_>, Vec<_>) = pairs.into_iter().partition(stays);
-    let mut any: Vec<Expr> = apart.into_iter().map(|(side, item)| side.eq(item)).collect();
+    let (listed, separate): (Vec<_>, Vec<_>) = pairs.into_iter().partition(stays);
+    let mut any: Vec<Expr> = separate.into_iter().map(|(side, item)| side.eq(item)).collect();
     if !listed.is_empty() {
         let list = listed.into_iter().map(|(_, item)| item).collect();
         let list = if is_of_floats { both_zeros(list, is_double) } else { list };
@@ -182,13 +184,13 @@ pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema
     Ok(if negated { Expr::Not(Box::new(any)) } else { any })
 }
 
-/// Whether a member of a list is one for each row. The engine evaluates lists without a row, and takes what a CASE is then for
-/// a constant.
+/// Whether a list item varies by row. DataFusion evaluates list items without a row, and mistakes the result of a CASE
+/// for a constant.
 fn differs_by_row(item: &Expr) -> bool {
     item.any_column_refs() || item.contains_outer() || item.is_volatile() || has_subquery(item)
 }
 
-/// Conditions of which one is to hold, as a tree that is no deeper than it has to be.
+/// Combines conditions with OR into a balanced tree.
 fn any_of(mut conditions: Vec<Expr>) -> Expr {
     if conditions.len() > 2 {
         let rest = conditions.split_off(conditions.len() / 2);
@@ -197,28 +199,28 @@ fn any_of(mut conditions: Vec<Expr>) -> Expr {
     conditions.into_iter().reduce(Expr::or).unwrap_or(lit(false))
 }
 
-/// Constants with the negative zero where there is a zero: to a list of the engine's they differ, to its `=` they do not.
+/// Adds -0.0 to a list that contains zero: DataFusion's IN distinguishes the two, although its `=` does not.
 fn both_zeros(mut list: Vec<Expr>, is_double: bool) -> Vec<Expr> {
     let is_zero = |item: &Expr| match item {
         Expr::Literal(value, _) => matches!(value.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(0.0)))),
         _ => false,
     };
     if list.iter().any(is_zero) {
-        // A wider one would widen all others.
+        // A zero of a wider type would widen all other items.
         list.extend(if is_double { [lit(0.0), lit(-0.0)] } else { [lit(0.0_f32), lit(-0.0_f32)] });
     }
     list
 }
 
-/// Both sides of IN (subquery) as one type, such that the engine compares what is meant. The engine would cast too, under the
-/// name of the column that it casts, which the subquery may need beside it.
-pub fn in_subquery(within: InSubquery, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
-    let InSubquery { expr, subquery, negated } = within;
+/// Converts both sides of IN (subquery) to one type. DataFusion would cast too, but would give the cast the name of the
+/// original column, which the subquery may still need.
+pub fn in_subquery(membership: InSubquery, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+    let InSubquery { expr, subquery, negated } = membership;
     let (expr, subquery, is_changed) = with_subquery(expr, subquery, schema)?;
     Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), is_changed))
 }
 
-/// Both sides of `= ANY (subquery)` and its kin as one type.
+/// Converts both sides of `op ANY (subquery)` or `op ALL (subquery)` to one type.
 pub fn quantified(comparison: SetComparison, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let SetComparison { expr, subquery, op, quantifier } = comparison;
     let (expr, subquery, is_changed) = with_subquery(expr, subquery, schema)?;
@@ -226,7 +228,7 @@ pub fn quantified(comparison: SetComparison, schema: &DFSchema) -> DfResult<Tran
     Ok(Transformed::new_transformed(Expr::SetComparison(comparison), is_changed))
 }
 
-/// Both sides as one type, and whether that changed one.
+/// Converts an expression and a subquery's column to one type. Also returns whether either changed.
 fn with_subquery(expr: Box<Expr>, subquery: Subquery, schema: &DFSchema) -> DfResult<(Box<Expr>, Subquery, bool)> {
     let inner = subquery.subquery.clone();
     let ([column], Some(l)) = (&inner.schema().columns()[..], field_of(&expr, schema)) else {
@@ -255,8 +257,8 @@ fn with_subquery(expr: Box<Expr>, subquery: Subquery, schema: &DFSchema) -> DfRe
     Ok((Box::new(expr), Subquery { subquery: Arc::new(plan), ..subquery }, true))
 }
 
-/// `NULLIF` of intervals, or of numbers of two types: they are compared as `=` does, and the first has the type that it has there. None for
-/// others.
+/// Rewrites `NULLIF` of intervals, or of numbers of different types. They are compared as by `=`, and the result has
+/// the type of the first argument in that comparison. Returns None for other arguments.
 pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     let [value, other] = args else { return Ok(None) };
     let (Ok(l), Ok(r)) = (value.get_type(schema), other.get_type(schema)) else { return Ok(None) };
@@ -266,7 +268,8 @@ pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
         return Ok(None);
     }
     if value.is_volatile() || has_subquery(value) {
-        // It can not stand in two places: the function itself compares, as DOUBLE PRECISION, which holds every REAL.
+        // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
+        // REAL.
         let as_double = |arg: &Expr, ty| floats::as_float(arg.clone(), ty, &DataType::Float64);
         let common = floats::common([&l, &r]).filter(|_| are_numbers);
         return Ok(common.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
@@ -284,7 +287,7 @@ pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     Ok(Some(Expr::Case(Case::new(None, branches, Some(Box::new(shown))))))
 }
 
-/// Arguments of which one that is a float makes all numbers one.
+/// Converts all numeric arguments to a float type if one of them is a float.
 pub fn of_one_type(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let types: Vec<DataType> = args.iter().map(|arg| arg.get_type(schema).unwrap_or(DataType::Null)).collect();
     match floats::common(&types) {
@@ -293,7 +296,7 @@ pub fn of_one_type(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     }
 }
 
-/// A padded text as the text that it means.
+/// Removes the padding of a CHAR(n) value. Other values are unchanged.
 pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
     match field_of(&expr, schema).and_then(|field| mark_of(&field)) {
         Some(ColumnType::Char { .. }) => trim_padding(expr),
@@ -301,7 +304,7 @@ pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
     }
 }
 
-/// The length that CHAR(n) values have all of, NULLs aside; None where one is of another type.
+/// Returns n if all values other than NULL are CHAR(n) of the same length.
 pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<u32> {
     let mut common = None;
     for field in values.into_iter().filter_map(|value| field_of(value, schema)) {
@@ -314,7 +317,7 @@ pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DF
     common
 }
 
-/// One of several values that were trimmed, padded as they were.
+/// Restores the CHAR(n) padding of a value that was chosen among trimmed ones.
 pub fn padded_again(chosen: Expr, length: Option<u32>) -> Expr {
     match length {
         Some(length) => convert::convert_to(chosen, ColumnType::Char { length }),

@@ -17,10 +17,10 @@ use datafusion::logical_expr::{Aggregate, Expr, Join, LogicalPlan, Projection, S
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// The prefix of the name of the column that the query of a user's function returns.
+/// The name prefix of the column that the query of a user-defined function returns.
 pub const CALL: &str = "__call_";
 
-/// The planner's output, in which each subquery finds its outer columns in the input of its node.
+/// Fixes the planner's output so that each subquery finds its outer columns in the input of its node.
 pub fn complete(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let search = plan.apply_deep(&mut |node| match node {
         LogicalPlan::Subquery(_) => Ok(TreeNodeRecursion::Stop),
@@ -77,14 +77,14 @@ fn with_sort_columns(sort: Sort) -> DfResult<LogicalPlan> {
     Projection::try_new(shown, Arc::new(LogicalPlan::Sort(Sort { input, ..sort }))).map(LogicalPlan::Projection)
 }
 
-/// An expression of GROUP BY, for the subqueries above the groups.
+/// A GROUP BY expression, as seen by the subqueries above the aggregate.
 struct Key {
-    /// The expression as it stands in a subquery.
+    /// The expression as it appears in a subquery.
     written: Expr,
     /// The reference to its column.
     reference: Expr,
-    /// Whether its columns are keys too. A subquery that the user wrote reads those then, as in PostgreSQL; in grouping
-    /// sets that gives other values.
+    /// Whether its columns are grouping keys too. If so, a user-written subquery reads those columns, as in PostgreSQL.
+    /// With grouping sets this gives different values.
     is_of_keys: bool,
 }
 
@@ -105,7 +105,7 @@ fn reading_keys(node: LogicalPlan) -> DfResult<LogicalPlan> {
     map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))
 }
 
-/// The groups that a node's expressions are computed for, if its SELECT has any.
+/// Returns the aggregate of the SELECT that a node belongs to, if there is one.
 fn groups_below(node: &LogicalPlan) -> Option<&Aggregate> {
     let input = *node.inputs().first()?;
     match input {

@@ -1,6 +1,7 @@
-//! Dates beside timestamps: `day < DATE '2024-01-01' + INTERVAL '1' MONTH` compares a day with a timestamp, for which the engine
-//! would make a timestamp of every row's day. Compared with the literal's own day, the rows stay as they are, and the
-//! comparison can choose a range of an index.
+//! Compares a date column with a timestamp constant as dates.
+//!
+//! For `day < DATE '2024-01-01' + INTERVAL '1' MONTH`, DataFusion would cast every row's date to a timestamp.
+//! Converting the constant to a date instead leaves the column as it is, so the comparison can use an index range.
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::tree_node::Transformed;
@@ -13,10 +14,10 @@ use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
 use model::temporal::MICROS_PER_DAY;
 
-/// The optimised plan with such conditions about days only.
+/// Rewrites such comparisons in an optimised plan.
 pub fn compared_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
-        // Names of results follow expressions; these nodes give none.
+        // Output columns are named after their expressions, so only nodes that produce no columns are changed.
         let schema = match &node {
             LogicalPlan::TableScan(scan) => scan.source.schema().as_ref().clone().try_into()?,
             LogicalPlan::Filter(_) | LogicalPlan::Join(_) => merge_schema(&node.inputs()),
@@ -42,15 +43,15 @@ fn is_date(expr: &Expr, schema: &DFSchema) -> bool {
 fn by_day(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transformed<Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &expr else { return Transformed::no(expr) };
     let sides = match (day_of(left, is_date), moment_of(right)) {
-        (Some(day), Some(moment)) => Some((day, *op, moment)),
+        (Some(day), Some(timestamp)) => Some((day, *op, timestamp)),
         _ => match (day_of(right, is_date), moment_of(left), op.swap()) {
-            (Some(day), Some(moment), Some(op)) => Some((day, op, moment)),
+            (Some(day), Some(timestamp), Some(op)) => Some((day, op, timestamp)),
             _ => None,
         },
     };
-    let Some((day, op, moment)) = sides else { return Transformed::no(expr) };
-    let is_midnight = moment.rem_euclid(MICROS_PER_DAY) == 0;
-    // The days that have begun by a timestamp are those up to its own.
+    let Some((day, op, timestamp)) = sides else { return Transformed::no(expr) };
+    let is_midnight = timestamp.rem_euclid(MICROS_PER_DAY) == 0;
+    // A date is earlier than a timestamp after midnight if it is that timestamp's date or an earlier one.
     let op = match op {
         Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq | Operator::Eq | Operator::NotEq
             if is_midnight =>
@@ -61,20 +62,20 @@ fn by_day(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transformed<Expr> {
         Operator::Gt | Operator::GtEq => Operator::Gt,
         _ => return Transformed::no(expr),
     };
-    match i32::try_from(moment.div_euclid(MICROS_PER_DAY)) {
+    match i32::try_from(timestamp.div_euclid(MICROS_PER_DAY)) {
         Ok(days) => Transformed::yes(binary_expr(day.clone(), op, lit(ScalarValue::Date32(Some(days))))),
         Err(_) => Transformed::no(expr),
     }
 }
 
-/// The date that is cast to a timestamp.
+/// Returns the date operand of a cast to a timestamp.
 fn day_of<'a>(expr: &'a Expr, is_date: &impl Fn(&Expr) -> bool) -> Option<&'a Expr> {
     let Expr::Cast(Cast { expr, field }) = expr else { return None };
     let is_timestamp = matches!(field.data_type(), DataType::Timestamp(TimeUnit::Microsecond, None));
     (is_timestamp && is_date(expr)).then_some(expr)
 }
 
-/// A literal timestamp, in microseconds.
+/// Returns the value of a timestamp literal, in microseconds.
 fn moment_of(expr: &Expr) -> Option<i64> {
     match expr {
         Expr::Literal(ScalarValue::TimestampMicrosecond(Some(micros), None), _) => Some(*micros),
@@ -90,8 +91,8 @@ mod tests {
     const DAY: i64 = 19_723;
 
     fn condition(op: Operator, micros: i64) -> Expr {
-        let moment = lit(ScalarValue::TimestampMicrosecond(Some(micros), None));
-        binary_expr(cast(col("day"), DataType::Timestamp(TimeUnit::Microsecond, None)), op, moment)
+        let timestamp = lit(ScalarValue::TimestampMicrosecond(Some(micros), None));
+        binary_expr(cast(col("day"), DataType::Timestamp(TimeUnit::Microsecond, None)), op, timestamp)
     }
 
     fn rewritten(op: Operator, micros: i64) -> String {
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn midnight_is_its_day() {
+    fn midnight_is_compared_as_its_date() {
         let by = [(Operator::Lt, "<"), (Operator::GtEq, ">="), (Operator::Eq, "="), (Operator::NotEq, "!=")];
         for (op, sign) in by {
             assert_eq!(rewritten(op, DAY * MICROS_PER_DAY), format!("day {sign} Date32(\"2024-01-01\")"));
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_in_a_day_comes_after_its_beginning() {
+    fn a_timestamp_after_midnight_is_later_than_its_date() {
         let noon = DAY * MICROS_PER_DAY + MICROS_PER_DAY / 2;
         for (op, sign) in [(Operator::Lt, "<="), (Operator::LtEq, "<="), (Operator::Gt, ">"), (Operator::GtEq, ">")] {
             assert_eq!(rewritten(op, noon), format!("day {sign} Date32(\"2024-01-01\")"));

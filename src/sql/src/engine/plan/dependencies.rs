@@ -1,9 +1,10 @@
-//! GROUP BY, without the dependencies that the engine makes up.
+//! Hides false functional dependencies that DataFusion infers for GROUP BY.
 //!
-//! Where rows are grouped by `a, b`, and `a` was grouped by before, the engine takes `a` to determine all columns of the
-//! result, also when the rows were joined with others since and have several `b` each. It then leaves out a DISTINCT, a
-//! grouping column or a join that is needed: wrong rows, and no error. So the result of such a grouping goes through a
-//! projection in which `a` is `apart(a)`, of which the engine knows nothing; it is `a` again when the plan is optimised.
+//! Take `SELECT a, b FROM (SELECT a FROM t GROUP BY a) s JOIN u USING (a) GROUP BY a, b`. Since `a` was a grouping key
+//! before, DataFusion assumes that it determines all result columns, although the join gives several `b` for each `a`.
+//! It then drops a necessary DISTINCT, grouping column or join, and silently returns wrong rows. So such a grouping is
+//! followed by a projection that wraps `a` in `apart(a)`, an identity function that is opaque to the optimiser. The
+//! wrapper is removed after optimisation.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::Function;
@@ -24,22 +25,22 @@ static APART: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         "apart",
         |types| Ok(types.to_vec()),
         |args: &ReturnFieldArgs<'_>| Ok(args.arg_fields[0].as_ref().clone()),
-        |_, _: &ScalarFunctionArgs| Err(wrap(Error::internal("a plan still has what was put in to optimise it"))),
+        |_, _: &ScalarFunctionArgs| Err(wrap(Error::internal("an optimiser barrier was left in the plan"))),
     )
     .udf()
 });
 
-/// The expression, of which the engine knows nothing until the plan is optimised.
+/// Wraps an expression so that the optimiser knows nothing about it.
 pub fn apart(expr: Expr) -> Expr {
     APART.call(vec![expr])
 }
 
-/// Whether the expression is one that was put apart.
+/// Whether the expression was wrapped by `opaque`.
 pub fn is_apart(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.func == *APART)
 }
 
-/// Puts columns apart. Runs before each of the engine's rules that look at dependencies.
+/// Makes columns with false dependencies opaque. Runs before each DataFusion rule that uses dependencies.
 #[derive(Debug)]
 pub struct PutApart;
 
@@ -62,7 +63,7 @@ fn groupings(plan: &LogicalPlan) -> DfResult<usize> {
     Ok(count)
 }
 
-/// The plan after all rules, without what was put in.
+/// Removes the `opaque` wrappers from an optimised plan.
 pub fn together(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let together = plan.transform_up_deep(&mut |node| {
         let node = node.map_exprs(&mut |expr| {
@@ -78,7 +79,7 @@ pub fn together(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(together.data)
 }
 
-/// `passed` are the columns of the plan that its projection passes on as they are; None when all are.
+/// `passed` are the plan's columns that the projection above passes through unchanged; None means all.
 fn put_apart(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
     let below = match &plan {
         LogicalPlan::Projection(projection) => Some(columns_of(&projection.expr)),
@@ -87,9 +88,9 @@ fn put_apart(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Tr
     let plan = plan
         .map_inner(&mut |subquery| put_apart(subquery, None))?
         .transform_data(|plan| plan.map_children(&mut |child| put_apart(child, below.as_ref())))?;
-    // Dependencies are of the schema; the rules before have not always passed them on.
+    // Dependencies are stored in the schema, and earlier rules have not always updated it.
     plan.map_data(LogicalPlan::recompute_schema)?.transform_data(|plan| match plan {
-        // The engine's rule would make this of it too, and look at dependencies on the way.
+        // DataFusion's rule would also turn DISTINCT into a grouping, but would use the dependencies in doing so.
         LogicalPlan::Distinct(Distinct::All(input)) if !input.schema().fields().is_empty() => {
             let columns = input.schema().columns().into_iter().map(Expr::Column).collect();
             let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, columns, Vec::new())?);
@@ -99,12 +100,12 @@ fn put_apart(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Tr
     })
 }
 
-/// The columns that come out under whatever name.
+/// Returns the columns that the expressions pass through, with or without an alias.
 fn columns_of(exprs: &[Expr]) -> HashSet<Column> {
     exprs.iter().filter_map(|expr| expr.clone().unalias_nested().data.try_as_col().cloned()).collect()
 }
 
-/// A grouping without made-up dependencies, as far as these come out of it.
+/// Hides the false dependencies of a grouping, if their columns are passed on.
 fn without(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
     let doubtful = doubtful(aggregate);
@@ -120,7 +121,7 @@ fn without(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Tran
     Projection::try_new(exprs, Arc::new(plan)).map(LogicalPlan::Projection).map(Transformed::yes)
 }
 
-/// The grouping columns that are taken to determine all others and do not.
+/// Returns the grouping columns that DataFusion wrongly assumes to determine all others.
 fn doubtful(aggregate: &Aggregate) -> HashSet<Column> {
     let columns = aggregate.input.schema().columns();
     let groups: Vec<Option<&Column>> = aggregate.group_expr.iter().map(Expr::try_as_col).collect();

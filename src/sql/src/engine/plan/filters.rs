@@ -1,11 +1,12 @@
-//! Filters that are pushed down, in the one form that the engine's rule reads rightly.
+//! Guards DataFusion's filter pushdown, which handles only one form of comparison correctly.
 //!
-//! On its way down a filter meets others. Where two of them say `column = constant` in different ways (`'a' = x` beside
-//! `x = 'a'`, 0 beside -0), the engine's rule takes them for contradictions, and the rows are lost; of two that bound a
-//! column it keeps one, also when the other compares with NULL. Constants may come to where columns were at any step, so each filter is put in
-//! order right before the rule looks at it.
+//! The rule merges filters as it pushes them down. It takes two spellings of one equality for a contradiction and loses
+//! the rows: `WHERE 'a' = x AND x = 'a'`, or 0 and -0. Of two bounds on a column it keeps one, even if the other
+//! compares with NULL. Any step may replace a column with a constant, so each filter is normalized just before the rule
+//! sees it.
 //!
-//! The rule also pushes a condition without columns below an aggregate that has a row for no input, which then survives it.
+//! The rule also pushes a condition without columns below an aggregate that returns a row for empty input, so that row
+//! is not filtered out.
 
 use crate::engine::plan::barriers::{self, Barrier};
 use datafusion::common::JoinType;
@@ -18,7 +19,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
-/// The engine's rule that pushes filters down.
+/// Wraps DataFusion's filter pushdown rule.
 #[derive(Debug)]
 pub struct PushedInOrder(pub Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -44,7 +45,7 @@ impl OptimizerRule for PushedInOrder {
             Stack::Steady(plan) => plan,
         };
         let mut at = &mut plan;
-        // The rule joins filters that stand one above the other.
+        // The rule merges adjacent filters.
         while let LogicalPlan::Filter(filter) = at {
             if let Some(predicate) = in_order(&filter.predicate) {
                 filter.predicate = predicate;
@@ -58,7 +59,7 @@ impl OptimizerRule for PushedInOrder {
     }
 }
 
-/// Whether a node is a filter of an aggregate without GROUP BY or with grouping sets. No condition can go below these.
+/// Whether a node is a filter on an aggregate without GROUP BY or with grouping sets. No condition may go below these.
 fn is_above_total(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Filter(filter) = plan else { return false };
     match &*filter.input {
@@ -67,14 +68,14 @@ fn is_above_total(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Filters that stand one above the other, which the rule joins.
+/// A chain of adjacent filters, which the rule merges.
 enum Stack {
-    /// `random() < 0.5` is among them: it holds of the rows where it stands, and of no others. It stays there.
+    /// The chain has a volatile condition such as `random() < 0.5`, which must not be moved to other rows.
     Volatile(Transformed<LogicalPlan>),
     Steady(LogicalPlan),
 }
 
-/// Puts conditions that always answer the same below those that do not.
+/// Moves deterministic conditions below volatile ones.
 fn steady_below(plan: LogicalPlan) -> DfResult<Stack> {
     if let LogicalPlan::Join(join) = &plan
         && join.filter.as_ref().is_some_and(Expr::is_volatile)
@@ -102,7 +103,7 @@ fn steady_below(plan: LogicalPlan) -> DfResult<Stack> {
     Ok(Stack::Volatile(Transformed::yes(LogicalPlan::Filter(above))))
 }
 
-/// The predicate, when it was in another form.
+/// Returns the predicate with normalized comparisons; None if they already are.
 fn in_order(predicate: &Expr) -> Option<Expr> {
     let conjuncts = split_conjunction(predicate);
     let ordered: Vec<Option<Expr>> = conjuncts.iter().map(|conjunct| comparison_in_order(conjunct)).collect();
@@ -112,7 +113,8 @@ fn in_order(predicate: &Expr) -> Option<Expr> {
     conjunction(ordered.into_iter().zip(conjuncts).map(|(ordered, conjunct)| ordered.unwrap_or(conjunct.clone())))
 }
 
-/// `column op constant` for a comparison of the two; None for all else, and for what has that form.
+/// Rewrites a comparison of a column and a constant as `column op constant`. Returns None for other expressions, and if
+/// it already has that form.
 fn comparison_in_order(expr: &Expr) -> Option<Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else { return None };
     let (column, op, constant, is_turned) = match (&**left, &**right) {

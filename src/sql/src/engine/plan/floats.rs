@@ -1,5 +1,7 @@
-//! REAL and DOUBLE PRECISION beside other numbers. The engine would make a DECIMAL(14,7) or DECIMAL(30,15) of a float beside a
-//! decimal, where small values are 0 and large ones an error, and a REAL of an integer, which may have more digits.
+//! PostgreSQL's rules for mixing REAL and DOUBLE PRECISION with other numbers, as in `real_column = 0.1`.
+//!
+//! DataFusion would cast a float that meets a decimal to DECIMAL(14,7) or DECIMAL(30,15), where small values become 0
+//! and large ones fail. It would also cast an integer to REAL, which may lose digits.
 //!
 //! | where                                                    | type, as in PostgreSQL               |
 //! |----------------------------------------------------------|--------------------------------------|
@@ -15,8 +17,7 @@ use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Values, cast, lit};
 use model::ColumnType;
 
-/// The type of what holds numbers of all these types, when there is a float among them; None also for values that are no
-/// numbers.
+/// Returns the widest float among numeric types; None if there is no float, or if a type is not numeric.
 pub fn common<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataType> {
     let mut widest: Option<&DataType> = None;
     for ty in types {
@@ -31,12 +32,13 @@ pub fn common<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataT
     widest.cloned()
 }
 
-/// Whether one of two types is a float and the other another number.
+/// Whether one type is a float and the other is an exact number.
 pub fn is_beside_other(a: &DataType, b: &DataType) -> bool {
     a.is_floating() != b.is_floating() && a.is_numeric() && b.is_numeric()
 }
 
-/// A number of type `from` as the float `to`; of a constant one at once, so that an index may be used.
+/// Converts a number of type `from` to the float type `to`. A constant is converted at once, so that an index can be
+/// used.
 pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
     let constant = if let Expr::Literal(value, _) = &number { double_of(value) } else { None };
     match (constant, to) {
@@ -52,7 +54,8 @@ pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
     }
 }
 
-/// A number of type `from` as it is compared with a float of type `other`: a constant stays a REAL where it is one exactly.
+/// Converts a number of type `from` for comparison with a float of type `other`. A constant becomes a REAL if that is
+/// exact.
 pub fn beside(number: Expr, from: &DataType, other: &DataType) -> Expr {
     match as_float(number, from, &DataType::Float64) {
         Expr::Literal(value, metadata) => match double_of(&value).map(|double| (double, double as f32)) {
@@ -63,7 +66,7 @@ pub fn beside(number: Expr, from: &DataType, other: &DataType) -> Expr {
     }
 }
 
-/// Rows of VALUES with floats where the planner has cast floats and other numbers to a decimal; None where it has not.
+/// Restores floats in columns of VALUES that the planner has cast to a decimal. Returns None if there are none.
 pub fn rows(values: &Values) -> DfResult<Option<LogicalPlan>> {
     let schema = DFSchema::empty();
     let is_decimal = |at: &usize| values.schema.field(*at).data_type().is_decimal();
@@ -78,7 +81,7 @@ pub fn rows(values: &Values) -> DfResult<Option<LogicalPlan>> {
     rows.map(|rows| LogicalPlanBuilder::values(rows)?.build()).transpose()
 }
 
-/// What stood there before the planner cast it to the column's type, and its type.
+/// Returns a cell and its type as they were before the planner cast it to the column's type.
 fn as_given<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
     let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(DataType::Null);
     match cell {
@@ -95,7 +98,7 @@ mod tests {
     const DECIMAL: DataType = DataType::Decimal128(8, 2);
 
     #[test]
-    fn the_widest_float_holds_all_numbers() {
+    fn the_common_type_is_the_widest_float() {
         assert_eq!(common([&DataType::Float32, &DECIMAL, &DataType::Null]), Some(DataType::Float32));
         assert_eq!(common([&DataType::Float32, &DataType::Float64, &DataType::Int64]), Some(DataType::Float64));
         assert_eq!(common([&DECIMAL, &DataType::Int64]), None);
@@ -103,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_constant_beside_a_real_is_one_where_that_is_exact() {
+    fn a_constant_compared_with_a_real_becomes_a_real_if_exact() {
         let decimal = |unscaled| lit(ScalarValue::Decimal128(Some(unscaled), 8, 2));
         assert_eq!(beside(decimal(150), &DECIMAL, &DataType::Float32), lit(1.5_f32));
         assert_eq!(beside(decimal(10), &DECIMAL, &DataType::Float32), lit(0.1_f64));

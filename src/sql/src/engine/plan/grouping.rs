@@ -1,7 +1,7 @@
-//! The arguments of `grouping` become columns.
+//! Turns the arguments of `grouping` into columns, as in `SELECT grouping(a + 1) FROM t GROUP BY ROLLUP (a + 1)`.
 //!
-//! DataFusion finds the key that an argument names by comparing expressions, after we have rewritten each of them by
-//! itself. Columns stay equal, so such keys are computed in a projection below the groups.
+//! DataFusion matches an argument with its grouping key by comparing expressions, but our rewrites may change the two
+//! differently. Columns stay equal, so such keys are computed in a projection below the aggregate.
 
 use crate::engine::plan::replace::{map_named, replaced};
 use datafusion::common::tree_node::Transformed;
@@ -13,7 +13,7 @@ use datafusion::prelude::ident;
 use generics::Plan;
 use std::sync::Arc;
 
-/// The planner's output, in which `grouping` takes nothing but columns.
+/// Rewrites the planner's output so that all arguments of `grouping` are columns.
 pub fn of_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up_deep(&mut |node| match node {
         LogicalPlan::Aggregate(groups) if groups.aggr_expr.iter().any(|expr| call_of(expr).is_some()) => {

@@ -1,9 +1,9 @@
-//! What may fail is computed last, and only where the conditions beside it do not decide already: `m <> 0 AND 10 / m >
-//! 5` does not divide by zero, also when one of the two comes from a query inside the other.
+//! Evaluates expressions that may fail last, and only for rows that the other conditions do not decide. So `WHERE m <>
+//! 0 AND 10 / m > 5` does not divide by zero, even if one condition comes from a derived table.
 //!
-//! The engine computes all conditions of a filter for all of its rows, in an order of its own, and makes one filter of those of a
-//! query and of a derived table in it. After it has optimised a plan, filters are taken apart here, and AND and OR become CASE where
-//! their second side may fail.
+//! DataFusion evaluates all conditions of a filter for all rows, in any order, and merges the filters of a query and
+//! its derived tables. So after optimisation filters are split here, and AND and OR become CASE if their right side may
+//! fail.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -16,7 +16,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalP
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// Functions that have a value for all arguments.
+/// Functions that never fail, whatever their arguments.
 const SAFE: [&str; 20] = [
     "apart",
     "as_written",
@@ -40,7 +40,7 @@ const SAFE: [&str; 20] = [
     "upper",
 ];
 
-/// Whether an expression may end in an error for some row.
+/// Whether an expression may raise an error for some row.
 pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
     let is_risky = |part: &Expr| match part {
         Expr::BinaryExpr(BinaryExpr { op, .. }) => !op.supports_propagation() && !op.is_logic_operator(),
@@ -52,7 +52,7 @@ pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
     expr.exists(&mut |part| Ok(is_risky(part))).unwrap_or(true)
 }
 
-/// Whether each value of a type is one of another.
+/// Whether type `ty` can represent every value of type `from`.
 fn holds(ty: &DataType, from: &DataType) -> bool {
     let digits = |ty: &DataType| match ty {
         DataType::Int8 => Some(3),
@@ -72,13 +72,14 @@ fn holds(ty: &DataType, from: &DataType) -> bool {
     }
 }
 
-/// A value that is computed where a condition holds, and NULL elsewhere. The engine leaves a CASE of this form as it is.
+/// Builds a CASE that evaluates `value` only where the condition is true, and gives `other` or NULL elsewhere.
+/// DataFusion does not simplify a CASE of this form.
 pub fn only_where(condition: Expr, value: Expr, other: Option<Expr>) -> Expr {
     let branches = vec![(Box::new(condition), Box::new(value))];
     Expr::Case(Case::new(Some(Box::new(lit(true))), branches, other.map(Box::new)))
 }
 
-/// An aggregate that computes what it takes only of the rows that its FILTER lets through.
+/// Makes an aggregate evaluate its arguments only for the rows that pass its FILTER.
 pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> AggregateFunction {
     let Some(filter) = call.params.filter.as_deref() else { return call };
     let guarded = |arg: Expr| filtered_argument(arg, filter, schema);
@@ -87,7 +88,7 @@ pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> Aggrega
     call
 }
 
-/// The same for an aggregate over a window.
+/// Makes a window aggregate evaluate its arguments only for the rows that pass its FILTER.
 pub fn window_filtered_first(mut call: Box<WindowFunction>, schema: &DFSchema) -> Box<WindowFunction> {
     let Some(filter) = call.params.filter.clone() else { return call };
     call.params.args.iter_mut().for_each(|arg| *arg = filtered_argument(std::mem::take(arg), &filter, schema));
@@ -99,7 +100,7 @@ fn filtered_argument(arg: Expr, filter: &Expr, schema: &DFSchema) -> Expr {
     if is_guarded || !may_fail(&arg, schema) { arg } else { only_where(filter.clone(), arg, None) }
 }
 
-/// The optimised plan, with what may fail behind all else.
+/// Rewrites an optimised plan so that conditions which may fail are evaluated last.
 pub fn computed_last(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
         if !has_conditions(&node)? {
@@ -135,7 +136,7 @@ fn connective(expr: &Expr) -> Option<Operator> {
     }
 }
 
-/// AND and OR whose second side is computed only where the first one does not decide.
+/// Makes AND and OR evaluate their right side only where the left side does not decide the result.
 fn decided_first(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     expr.transform_up(&mut |part| {
         let (Some(op), Expr::BinaryExpr(both)) = (connective(&part), &part) else { return Ok(Transformed::no(part)) };
@@ -150,7 +151,7 @@ fn decided_first(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     })
 }
 
-/// A filter for what is safe, and above it one for each condition that is not.
+/// Splits a filter into one for all safe conditions and, above it, one for each condition that may fail.
 fn taken_apart(filter: Filter) -> DfResult<Transformed<LogicalPlan>> {
     let schema = filter.input.schema().clone();
     let conjuncts = split_conjunction_owned(filter.predicate);

@@ -1,7 +1,7 @@
 //! A node that hides what DataFusion has inferred about its input: orders, constants and equal columns.
 //!
-//! It stands below sorts and groupings (`place::order`). It stays in the plan, also at the storages, because these nodes look at
-//! their input again whenever a plan is put together.
+//! It is placed below sorts and aggregates (`distribution::order`). It stays in the plan, also on the storages, because
+//! these nodes inspect their input again whenever a plan is rebuilt.
 
 use datafusion::common::Statistics;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -13,7 +13,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Exe
 use std::fmt;
 use std::sync::Arc;
 
-/// Passes rows on, of which nothing is known.
+/// Passes rows through without reporting any order or equivalence properties.
 #[derive(Debug)]
 pub struct HidingExec {
     input: Arc<dyn ExecutionPlan>,

@@ -1,8 +1,8 @@
-//! Joins by expressions, as joins by columns.
+//! Turns join keys that are expressions into columns, as in `a JOIN b ON a.x + 1 = b.y`.
 //!
-//! The engine makes columns of the expressions only when it plans the join physically, under names that may collide
-//! with those that are there: then it calls the sides `left` and `right`, and refuses when a side has two columns of
-//! one name, of different tables. Here they become columns before, under names that no column has.
+//! DataFusion does this only during physical planning, with names that may collide with existing ones. It then renames
+//! the sides to `left` and `right`, and fails if one side has equally named columns of different tables. So it is done
+//! here first, with unique names.
 
 use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
 use generics::Tree;
 use std::sync::Arc;
 
-/// The optimised plan with its joins by columns only.
+/// Rewrites an optimised plan so that all join keys are columns.
 pub fn as_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     let rewritten = plan.transform_up(&mut |node| match node {
@@ -45,7 +45,7 @@ fn by_columns(join: Join, names: &mut usize) -> DfResult<LogicalPlan> {
     Projection::try_new(columns, Arc::new(LogicalPlan::Join(joined))).map(LogicalPlan::Projection)
 }
 
-/// One side with columns for its keys, and these.
+/// Adds columns for the keys to one side of a join. Returns the new side and the key columns.
 fn with_keys(side: &Arc<LogicalPlan>, keys: Vec<Expr>, names: &mut usize) -> DfResult<(Arc<LogicalPlan>, Vec<Expr>)> {
     if keys.iter().all(is_column) {
         return Ok((side.clone(), keys));

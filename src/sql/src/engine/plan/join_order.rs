@@ -1,9 +1,9 @@
-//! The order of inner joins, chosen by the engine's rule without losing conditions.
+//! Keeps DataFusion's reordering of inner joins from losing conditions.
 //!
-//! The rule takes a tree of inner joins apart and puts it together along the equalities that join two of its inputs. An
-//! equality of the tree with columns of several inputs on one side (`a.x + b.y = c.z`), which the new order has no use for, is
-//! forgotten. So what was forgotten is put above as a filter. All joins take NULLs for equal when the topmost does, also of
-//! the trees below: a plan with a join that does is left as it is.
+//! The rule flattens a tree of inner joins and rebuilds it along the equalities that join two inputs. It drops an
+//! equality with columns of several inputs on one side (`a.x + b.y = c.z`) if the new order does not use it. So dropped
+//! equalities are restored as a filter above the tree. The rule also makes all joins, even in lower trees, treat NULLs
+//! as equal if the topmost join does. So a plan with such a join is not reordered.
 
 use datafusion::common::NullEquality;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -15,7 +15,7 @@ use generics::{Plan, Tree};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The engine's rule.
+/// Wraps DataFusion's rule that eliminates cross joins.
 #[derive(Debug)]
 pub struct KeepsConditions(pub Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -41,7 +41,7 @@ impl OptimizerRule for KeepsConditions {
 }
 
 impl KeepsConditions {
-    /// The trees below the inputs of one.
+    /// Rewrites the join trees below the inputs of a join tree.
     fn inputs(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         match inner_join(&plan) {
             Some(_) => plan.map_children(&mut |child| self.inputs(child, config)),
@@ -86,7 +86,7 @@ fn inner_join(plan: &LogicalPlan) -> Option<&Join> {
     }
 }
 
-/// The equalities of a tree of inner joins.
+/// Returns the equalities of a tree of inner joins.
 fn conditions(plan: &LogicalPlan) -> Vec<(Expr, Expr)> {
     match plan {
         LogicalPlan::Filter(filter) => conditions(&filter.input),

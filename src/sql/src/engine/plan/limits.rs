@@ -1,7 +1,8 @@
-//! LIMIT in a physical plan: it stays where it is, and tells a filter or join right below it how many rows are needed.
+//! Passes the row count of a LIMIT to a filter or join directly below it. The LIMIT itself stays in place.
 //!
-//! Those would otherwise fill a whole batch before they return a row. The logical plan has given the number to scans and
-//! sorts already. DataFusion's own rules take limits further, also below windows that need the rows behind the limit.
+//! In `SELECT * FROM t WHERE a > 0 LIMIT 1`, the filter would otherwise fill a whole batch before returning a row.
+//! Scans and sorts already got the count from the logical plan. DataFusion's own rules push limits too far, even below
+//! windows that need the rows after the limit.
 
 use crate::engine::run::gather::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
@@ -42,7 +43,7 @@ impl PhysicalOptimizerRule for StopAtLimits {
 }
 
 fn stopping_at(node: Arc<dyn ExecutionPlan>, rows: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
-    // The planner's copy of the limit for each partition of a union, which has only one by now.
+    // The planner copies the limit to each partition of a union, but by now there is only one partition.
     if let Some(copy) = node.downcast_ref::<LocalLimitExec>() {
         return stopping_at(copy.input().clone(), rows);
     }

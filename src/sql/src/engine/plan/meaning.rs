@@ -1,32 +1,31 @@
-//! Type semantics: expressions whose meaning depends on types that the engine does not know, or on PostgreSQL's rules
-//! for them.
+//! Applies PostgreSQL's type rules to expressions, including the rules for types that DataFusion does not know.
 //!
-//! Works on the planner's output, before the engine's type coercion.
+//! Runs on the planner's output, before DataFusion's type coercion.
 //!
-//! | expression                                | becomes                                                |
-//! |-------------------------------------------|--------------------------------------------------------|
-//! | `as_written`, but in windows              | its first argument                                     |
-//! | CAST that rounds, pads, cuts or reads text | `convert_to`                                           |
-//! | an operation on numbers                   | the function for the types that they have               |
-//! | `- integer`                               | a subtraction that fails instead of wrapping around    |
-//! | CHAR(n) compared                          | both sides without padding, or a literal padded to n    |
-//! | CHAR(n) in a function of texts, or `\|\|`    | without padding                                        |
-//! | `\|\|` but of arrays                        | the function `concatenate`, of texts as CAST shows them |
-//! | `concat`, `concat_ws`                     | of texts as CAST shows them; a boolean is `t` or `f`     |
-//! | the engine's functions                    | those functions within bounds                           |
-//! | a long text                               | a constant that rows share                              |
-//! | UUID compared with a text                 | the text in a UUID's own spelling                       |
-//! | a number, date and so on with a text literal | the literal as a value of the other side's type     |
-//! | a number with any other text              | an error, as in PostgreSQL                             |
-//! | a number with a date, a boolean with a number, and so on | an error, as in PostgreSQL              |
-//! | `IS TRUE`, `IS NOT FALSE` and so on       | `IS [NOT] DISTINCT FROM` TRUE or FALSE                 |
-//! | a number beside a REAL or DOUBLE PRECISION | a float                                                |
-//! | CHAR(n) in aggregates, windows and results of CASE | without padding                                |
-//! | the columns of USING, INTERSECT, EXCEPT   | compared like all others                               |
-//! | the sides of IN, ANY, ALL (subquery)      | both of one type                                       |
-//! | an INTERVAL in an order, `min` and `max`   | by its length                                          |
-//! | `IS NOT DISTINCT FROM` of two columns      | equalities without NULLs                               |
-//! | WHERE and HAVING of no boolean            | an error                                               |
+//! | expression                                  | becomes                                                   |
+//! |---------------------------------------------|-----------------------------------------------------------|
+//! | `as_written`, except in windows             | its first argument                                        |
+//! | CAST that rounds, pads, truncates or parses | `convert_to`                                              |
+//! | arithmetic                                  | the function for the operand types                        |
+//! | `- integer`                                 | a subtraction that fails on overflow                      |
+//! | a comparison of CHAR(n)                     | both sides without padding, or a literal padded to n      |
+//! | CHAR(n) in a string function or `\|\|`      | the value without padding                                 |
+//! | `\|\|`, except of arrays                    | `concatenate` of the operands cast to text                |
+//! | `concat`, `concat_ws`                       | the same with arguments cast to text; booleans `t` or `f` |
+//! | DataFusion's functions                      | the same with a limit on the result size                  |
+//! | a long string literal                       | a constant that all rows share                            |
+//! | a UUID compared with a string               | the string in canonical UUID form                         |
+//! | a number, date etc. with a string literal   | the literal converted to the other side's type            |
+//! | a number with any other string              | an error, as in PostgreSQL                                |
+//! | a number with a date or a boolean etc.      | an error, as in PostgreSQL                                |
+//! | `IS TRUE`, `IS NOT FALSE` etc.              | `IS [NOT] DISTINCT FROM` TRUE or FALSE                    |
+//! | a number with a REAL or DOUBLE PRECISION    | a float                                                   |
+//! | CHAR(n) in aggregates, windows and CASE     | the value without padding                                 |
+//! | the columns of USING, INTERSECT, EXCEPT     | ordinary comparisons                                      |
+//! | the sides of IN, ANY, ALL (subquery)        | values of one type                                        |
+//! | an INTERVAL in ORDER BY, `min` and `max`    | its length                                                |
+//! | `IS NOT DISTINCT FROM` of two columns       | equalities of non-NULL values                             |
+//! | WHERE or HAVING that is not a boolean       | an error                                                  |
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::concat::concatenated;
@@ -62,16 +61,16 @@ use generics::{Plan, Tree};
 use model::{Code, ColumnType, Error};
 use std::sync::Arc;
 
-/// How often types are looked at again.
+/// The maximum number of extra passes after types have changed.
 const ROUNDS_MAX: usize = 8;
 
-/// Functions that do not read their arguments as texts, or keep padding on purpose.
+/// Functions whose CHAR(n) arguments keep their padding.
 const KEEP_PADDING: [&str; 4] = ["octet_length", "convert_to", "only_row", "trim_padding"];
 
 /// Functions whose arguments are all of one type.
 const OF_ONE_TYPE: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
 
-/// Longer texts are constants that rows share.
+/// A string literal with more bytes than this is shared by all rows instead of being copied.
 const COPIED_LITERAL_MAX: usize = 1024;
 
 /// Applies our type semantics to an expression without columns.
@@ -116,7 +115,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let mut renamed = |expr: Expr| {
             let name = names.save(&expr);
             let expr = expr.transform_up(&mut |part| match convert::as_written(&part) {
-                // The engine mistakes two windows that turn out to be the same for a common part of their arguments.
+                // If two windows become equal, DataFusion mistakes them for a common subexpression.
                 Some(_) if is_window => Ok(Transformed::no(part)),
                 Some(cast) => Ok(Transformed::yes(cast.clone())),
                 None if is_values => rewrite(part, &schema),
@@ -125,7 +124,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             Ok(expr.update_data(|expr| name.restore(expr)))
         };
         let node = node.map_exprs(&mut |expr| match expr {
-            // Its members have names, and it has none.
+            // The members of a grouping set have names, but the set itself has none.
             Expr::GroupingSet(_) => expr.map_children(&mut renamed),
             expr if is_sort => renamed(expr)?.transform_data(|expr| Ok(by_length(expr, &schema))),
             expr => renamed(expr),
@@ -151,7 +150,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(applied.data)
 }
 
-/// A join whose pairs of columns are compared as they mean.
+/// Converts the key pairs of a join as for a comparison. Also returns whether any changed.
 fn alike(mut join: Join) -> DfResult<(Join, bool)> {
     let mut is_changed = false;
     for (left, right) in &mut join.on {
@@ -179,7 +178,7 @@ fn alike(mut join: Join) -> DfResult<(Join, bool)> {
 fn check_boolean(predicate: &Expr, schema: &DFSchema) -> DfResult<()> {
     match predicate.get_type(schema) {
         Ok(ty) if !matches!(ty, DataType::Boolean | DataType::Null) => {
-            Err(wrap(Error::new(Code::WrongType, "a condition is a boolean, and this one is not")))
+            Err(wrap(Error::new(Code::WrongType, "a condition must be a boolean")))
         }
         _ => Ok(()),
     }
@@ -189,7 +188,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     match expr {
         Expr::Cast(cast) => Ok(Transformed::yes(match convert::replace(&cast, schema) {
             Some(converted) => converted,
-            // Without the mark that said what was written.
+            // Drop the metadata that records the type as it was written.
             None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
         })),
         Expr::Case(case) => {
@@ -199,11 +198,13 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             Ok(Transformed::new_transformed(padded_again(settled.data, length), is_changed))
         }
         Expr::AggregateFunction(call) if is_of_outer(&call.params, schema) => {
-            let message = "an aggregate of nothing but columns of a query outside belongs to that query";
+            let message = "an aggregate over only columns of an outer query is not supported";
             let error = Error::new(Code::Unsupported, message);
-            Err(wrap(error.with_hint("compute it there, in a derived table or a CTE, and use its column here")))
+            Err(wrap(
+                error.with_hint("compute it in the outer query, in a derived table or a CTE, and use its column here"),
+            ))
         }
-        // Its arguments name keys of the groups, and have to stay equal to them.
+        // Its arguments refer to grouping keys, and must stay equal to them.
         Expr::AggregateFunction(call) if call.func.name() == "grouping" => {
             Ok(Transformed::no(Expr::AggregateFunction(call)))
         }
@@ -260,12 +261,12 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
                     Box::new(high),
                 ))));
             }
-            let within = first.gt_eq(low).and(second.lt_eq(high));
-            Ok(Transformed::yes(if negated { Expr::Not(Box::new(within)) } else { within }))
+            let in_range = first.gt_eq(low).and(second.lt_eq(high));
+            Ok(Transformed::yes(if negated { Expr::Not(Box::new(in_range)) } else { in_range }))
         }
         Expr::BinaryExpr(_) => arithmetic::chosen_again(expr, schema),
         Expr::InList(InList { expr, list, negated }) => in_list(*expr, list, negated, schema).map(Transformed::yes),
-        Expr::InSubquery(within) => in_subquery(within, schema),
+        Expr::InSubquery(membership) => in_subquery(membership, schema),
         Expr::SetComparison(comparison) => quantified(comparison, schema),
         Expr::ScalarFunction(ScalarFunction { func, args }) if !KEEP_PADDING.contains(&func.name()) => {
             function(func, args, schema).map(Transformed::yes)
@@ -285,7 +286,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     }
 }
 
-/// A function of arguments as they are compared and shown.
+/// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
 fn function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
     if let Some(other) = other_function(&func, &args, schema)? {
         return Ok(other);
@@ -303,13 +304,13 @@ fn function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResul
         name if json_made::takes_values(name) => args.map(|arg| json_made::argument(arg, schema)).collect(),
         _ => args.collect(),
     };
-    // The engine's planner has functions of its own.
+    // DataFusion's planner inserts its own function instances, which have no size limit yet.
     let func = if is_ours(func.name()) { func } else { bounded(&func) };
     let function = Expr::ScalarFunction(ScalarFunction { func, args });
     Ok(padded_again(arithmetic::chosen_again(function, schema)?.data, length))
 }
 
-/// The function that is meant for arguments of these types; None where it is the one that was written.
+/// Returns the expression to use instead of a call with these argument types; None to keep the call.
 fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => null_if(args, schema),
@@ -317,7 +318,7 @@ fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> Df
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
             Ok(Some(octets(value.clone())))
         }
-        // A list has no element before its first; the engine would count from its end.
+        // A negative index must give NULL. DataFusion would count from the end.
         ("array_element", [list, index]) if index.get_type(schema).is_ok_and(|ty| ty.is_integer()) => {
             let index = match index {
                 Expr::Literal(ScalarValue::Int64(Some(..0)), _) => lit(0_i64),
@@ -331,14 +332,14 @@ fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> Df
     }
 }
 
-/// Arguments of an aggregate: CHAR(n) without padding, and numbers as the type that the result has: the integers of an
-/// average are decimals, the REALs between which a percentile lies are DOUBLEs.
+/// Converts the arguments of an aggregate. CHAR(n) loses its padding, and numbers get the result's type: integers
+/// become decimals for `avg`, and REALs become DOUBLEs for `percentile_cont`.
 ///
-/// Errors: `Unsupported` for bytes that would become a text.
+/// Errors: `Unsupported` for `string_agg` of binary values.
 fn aggregated(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Vec<Expr>> {
     if function.starts_with("string_agg") && args[0].get_type(schema).is_ok_and(|ty| ty.is_binary()) {
-        let error = Error::new(Code::Unsupported, "string_agg does not join bytes");
-        return Err(wrap(error.with_hint("join their texts: string_agg(encode(column, 'hex'), ',')")));
+        let error = Error::new(Code::Unsupported, "string_agg does not support binary values");
+        return Err(wrap(error.with_hint("encode them first: string_agg(encode(column, 'hex'), ',')")));
     }
     let args = args.into_iter().map(|arg| unpadded(arg, schema));
     let as_decimal = |arg: Expr| match arg.get_type(schema) {
@@ -359,7 +360,7 @@ fn aggregated(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Ve
     })
 }
 
-/// What rows are put in order by: intervals go by their length.
+/// Returns the sort key for an expression: intervals are ordered by their length.
 fn by_length(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     match expr.get_type(schema) {
         Ok(DataType::Interval(_)) => Transformed::yes(length_of(expr)),
@@ -367,7 +368,7 @@ fn by_length(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     }
 }
 
-/// The shortest or longest interval, which the engine takes for the one with the fewest or most months.
+/// Makes `min` and `max` compare intervals by length. DataFusion would compare the months first.
 fn extreme_of_intervals(call: AggregateFunction, schema: &DFSchema) -> AggregateFunction {
     let is_least = call.func.name() == "min";
     match &call.params.args[..] {
@@ -383,7 +384,7 @@ fn extreme_of_intervals(call: AggregateFunction, schema: &DFSchema) -> Aggregate
     }
 }
 
-/// `lead(value, by, otherwise)`: both values as numbers of the type that holds them.
+/// Casts the value and the default of `lead(value, offset, default)` to their common numeric type.
 fn with_default(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let [value, by, otherwise] = &args[..] else { return args };
     let (Ok(l), Ok(r)) = (value.get_type(schema), otherwise.get_type(schema)) else { return args };
@@ -396,7 +397,7 @@ fn with_default(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     }
 }
 
-/// `lead(value, NULL)` is NULL, whatever its default: the engine would read the row itself.
+/// Makes `lead(value, NULL)` return NULL, whatever its default. DataFusion would read the current row.
 fn null_without_offset(mut args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let Some(by) = args.get(1).filter(|by| by.nullable(schema).unwrap_or(true)).cloned() else { return args };
     for value in args.iter_mut().step_by(2) {
@@ -406,7 +407,7 @@ fn null_without_offset(mut args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     args
 }
 
-/// Whether an aggregate looks at columns outside and at none inside.
+/// Whether an aggregate references columns of an outer query and none of its own.
 fn is_of_outer(params: &AggregateFunctionParams, schema: &DFSchema) -> bool {
     let sorted = params.order_by.iter().map(|sort| &sort.expr);
     let parts: Vec<&Expr> = params.args.iter().chain(params.filter.as_deref()).chain(sorted).collect();
@@ -423,12 +424,12 @@ fn is_of_outer(params: &AggregateFunctionParams, schema: &DFSchema) -> bool {
     looks_outside && !looks_inside
 }
 
-/// Whether a column that a subquery looks at outside of itself is one of a schema.
+/// Whether an outer reference of a subquery points to a column of `schema`.
 fn is_of(outer: &Expr, schema: &DFSchema) -> bool {
     matches!(outer, Expr::OuterReferenceColumn(_, column) if schema.has_column(column))
 }
 
-/// A CASE that compares as `=` does, and the length of the CHAR(n) values that it gives.
+/// Rewrites a CASE so that it compares as `=` does. Also returns n if its results are CHAR(n).
 fn case_of(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
     let Case { expr: operand, when_then_expr, else_expr } = case;
     let results = when_then_expr.iter().map(|(_, then)| &**then).chain(else_expr.as_deref());
@@ -459,8 +460,8 @@ fn case_of(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
     Ok((Expr::Case(Case::new(operand, branches, else_expr.map(shown))), length))
 }
 
-/// `IS NOT DISTINCT FROM` of two columns, in plain equalities: of a join by it the engine would take NULLs for equal in all
-/// conditions that it moves there.
+/// Rewrites `IS NOT DISTINCT FROM` of two columns as plain equalities. Otherwise DataFusion would make a join that
+/// treats NULLs as equal in every condition that is moved into it.
 fn same_in_join(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
     if left.column_refs().is_empty() || right.column_refs().is_empty() {
         return None;
@@ -470,7 +471,8 @@ fn same_in_join(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
     conjunction(same_values(left.clone(), right.clone(), l.is_nullable() || r.is_nullable(), &ty))
 }
 
-/// `IS [NOT] TRUE` or FALSE as the comparison that the engine makes of it late: earlier, its schemas stay the same.
+/// Rewrites `IS [NOT] TRUE` or FALSE as a comparison. DataFusion does the same later; doing it now keeps its schemas
+/// unchanged.
 fn is_truth(expr: Expr, truth: bool, negated: bool, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let op = if negated { Operator::IsDistinctFrom } else { Operator::IsNotDistinctFrom };
     let compared = BinaryExpr::new(Box::new(boolean(expr, schema)?), op, Box::new(lit(truth)));
@@ -480,7 +482,7 @@ fn is_truth(expr: Expr, truth: bool, negated: bool, schema: &DFSchema) -> DfResu
 fn boolean(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
     match expr.get_type(schema) {
         Ok(ty) if !matches!(ty, DataType::Boolean | DataType::Null) => {
-            let message = "IS TRUE, IS FALSE and IS UNKNOWN are about booleans, and this is none";
+            let message = "the argument of IS TRUE, IS FALSE or IS UNKNOWN must be a boolean";
             Err(wrap(Error::new(Code::WrongType, message)))
         }
         _ => Ok(expr),
@@ -492,7 +494,7 @@ fn is_comparison(op: Operator) -> bool {
     matches!(op, O::Eq | O::NotEq | O::Lt | O::LtEq | O::Gt | O::GtEq | O::IsDistinctFrom | O::IsNotDistinctFrom)
 }
 
-/// A value as `CAST(... AS TEXT)` shows it; what can not be one, as it is.
+/// Converts a value as `CAST(... AS TEXT)` does. Nested and binary values are unchanged.
 fn as_text(expr: Expr, schema: &DFSchema) -> Expr {
     match expr.get_type(schema) {
         Ok(ty) if !ty.is_string() && !ty.is_null() && !ty.is_nested() && !ty.is_binary() => {
@@ -503,7 +505,7 @@ fn as_text(expr: Expr, schema: &DFSchema) -> Expr {
     }
 }
 
-/// A boolean as the letter that `concat` makes of it.
+/// Converts a boolean to `t` or `f`, as `concat` does.
 fn letter(expr: Expr, schema: &DFSchema) -> Expr {
     match expr.get_type(schema) {
         Ok(DataType::Boolean) => {
@@ -515,7 +517,7 @@ fn letter(expr: Expr, schema: &DFSchema) -> Expr {
     }
 }
 
-/// A long text as a constant that rows share, where the engine would copy it for each of them.
+/// Turns a long string literal into a view that all rows share. DataFusion would copy it for each row.
 fn shared_by_rows(expr: Expr) -> Transformed<Expr> {
     match expr {
         Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) if text.len() > COPIED_LITERAL_MAX => {
@@ -532,11 +534,11 @@ fn check_text(like: &Like, schema: &DFSchema) -> DfResult<()> {
             Ok(DataType::Boolean) => "a boolean",
             Ok(DataType::List(_)) => "an array",
             Ok(DataType::Struct(_)) => "a row",
-            Ok(DataType::Binary | DataType::BinaryView) => "a string of bytes",
+            Ok(DataType::Binary | DataType::BinaryView) => "a binary value",
             Ok(ty) if !ty.is_string() && !ty.is_null() => "a value of another type",
             _ => continue,
         };
-        let error = Error::new(Code::WrongType, format!("LIKE compares texts, and this is {what}"));
+        let error = Error::new(Code::WrongType, format!("the operands of LIKE must be text, not {what}"));
         return Err(wrap(error.with_hint("CAST it")));
     }
     Ok(())

@@ -1,5 +1,7 @@
-//! What changes the plan of a query until it means what PostgreSQL's does, and before and after the engine's own rules: most of them
-//! read some plan wrongly.
+//! Transformations of query plans, applied before, between and after DataFusion's own rules.
+//!
+//! `semantics` makes a plan behave as in PostgreSQL, and `workarounds` avoids defects of DataFusion. The rest are
+//! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical` has our physical optimiser rules.
 
 pub mod barriers;
 pub mod branches;

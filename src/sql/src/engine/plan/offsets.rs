@@ -1,7 +1,7 @@
-//! Window frames with RANGE and an offset.
+//! Widens the ORDER BY key of a window frame with a RANGE offset: `ORDER BY price RANGE 0.005 PRECEDING`.
 //!
-//! The engine converts the offset to the type of the ORDER BY key: it rounds it, takes one that is too large for UNBOUNDED,
-//! and ignores it beside a text. So the key is cast to a type that holds the offset and the sum of both.
+//! DataFusion converts the offset to the type of the key. It rounds the offset, treats one that is too large as
+//! UNBOUNDED, and ignores it for a string key. So the key is cast to a type that holds both the offset and their sum.
 
 use crate::engine::errors::wrap;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -15,9 +15,9 @@ use generics::{Plan, Tree};
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, Decimal, Error};
 
-/// The node with wider keys, if it has windows that need them. All its windows get them: they share one order.
+/// Widens the sort keys of a window node if a frame needs it. All its windows are changed, since they share one order.
 ///
-/// Errors: `WrongType` for an offset that can not be added to its key.
+/// Errors: `WrongType` for an offset that cannot be added to its key.
 pub fn with_wider_keys(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
     let mut keys: Vec<(Expr, DataType)> = Vec::new();
@@ -57,7 +57,7 @@ pub fn with_wider_keys(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> 
     widened.map_data(LogicalPlan::recompute_schema)
 }
 
-/// The offsets of a RANGE frame. They are texts until the engine coerces types.
+/// Returns the offsets of a RANGE frame. They are strings until DataFusion coerces types.
 fn offsets(call: &WindowFunctionParams) -> impl Iterator<Item = &str> {
     let frame = &call.window_frame;
     [&frame.start_bound, &frame.end_bound].into_iter().filter_map(move |bound| match bound {
@@ -71,7 +71,7 @@ fn offsets(call: &WindowFunctionParams) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The type in which a key and an offset are added; None where the key's own will do.
+/// Returns the type in which a key and an offset are added; None if the key's own type is enough.
 fn wider(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
     let number = offset.trim().parse::<Decimal>().ok();
     let refuse = |message: &str, hint: &str| Err(wrap(Error::new(Code::WrongType, message).with_hint(hint)));
@@ -85,7 +85,7 @@ fn wider(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
         }
         DataType::Date32 | DataType::Timestamp(..) if number.is_some() => {
             return refuse(
-                "the offset of RANGE in the order of a date or a timestamp has to be an interval",
+                "the offset of RANGE must be an interval when ordering by a date or a timestamp",
                 "write RANGE INTERVAL '1 day' PRECEDING",
             );
         }

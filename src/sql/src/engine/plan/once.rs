@@ -1,8 +1,10 @@
-//! Parts of WITH that are computed once for all their readers, because they may come out differently each time: they
-//! call random functions, or cut, number or list rows whose order is not fixed to the last.
+//! Materializes a nondeterministic CTE, so that all references to it see the same rows: `WITH r AS (SELECT random())
+//! SELECT * FROM r a, r b`. A CTE is nondeterministic if it calls random functions, or limits, numbers or collects rows
+//! whose order may have ties.
 //!
-//! The planner puts the query of a WITH wherever its name stands. `rewrite` gives those that may differ a name that begins with
-//! `NAME`; where such a name stands several times in a plan, the query runs first, and its rows are a table of the plan.
+//! The planner inlines a CTE at each reference. `rewrite` gives nondeterministic CTEs a name that begins with
+//! `NAME_PREFIX`. If such a name occurs several times in a plan, the CTE runs first, and its rows become an in-memory
+//! table of the plan.
 
 use crate::engine::plan::unnest::free;
 use datafusion::arrow::datatypes::{Field, Schema};
@@ -19,20 +21,20 @@ use sqlparser::ast::{Distinct, Expr, Function, Query, Select, WindowFrameUnits, 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the name of such a part begins with; a number follows.
+/// The name prefix of a nondeterministic CTE; a number follows.
 pub const NAME: &str = "once:";
-/// The same for a part that runs first though its name stands only once: see `calls`.
+/// The name prefix of a subplan that is materialized even if it is referenced only once: see `shared_values`.
 pub const ALWAYS: &str = "once:always:";
 
-/// Functions whose result is another one each time.
+/// Functions that return a different result on each call.
 const DICE: [&str; 5] = ["random", "uuid", "gen_random_uuid", "uuidv4", "uuidv7"];
-/// Aggregates that depend on the order in which rows come.
+/// Aggregates that depend on the order of their input rows.
 const BY_ARRIVAL: [&str; 8] =
     ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value", "nth_value", "any_value"];
-/// Window functions that rows of equal order get the same from.
+/// Window functions that give the same result for all peer rows.
 const BY_VALUE: [&str; 9] = ["rank", "dense_rank", "percent_rank", "cume_dist", "sum", "avg", "min", "max", "count"];
 
-/// Whether a query may give other rows when it runs again over the same tables.
+/// Whether a query may return different rows when it runs again on the same tables.
 pub fn may_differ(query: &Query) -> Result<bool> {
     let mut reader = Reader { may_differ: false };
     walk::read(query, &mut reader)?;
@@ -76,7 +78,7 @@ fn is_by_order(function: &Function) -> bool {
     }
 }
 
-/// A part that is read several times.
+/// A subplan that must be materialized.
 pub struct Part {
     name: TableReference,
     pub plan: LogicalPlan,
@@ -89,7 +91,7 @@ fn named(node: &LogicalPlan) -> Option<&SubqueryAlias> {
     }
 }
 
-/// The next part to compute, in which there is no other; None when each is read once.
+/// Returns the next subplan to materialize, which contains no other; None when none is left.
 pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
     let mut parts: BTreeMap<String, (usize, SubqueryAlias)> = BTreeMap::new();
     plan.apply_deep(&mut |node| {
@@ -98,7 +100,7 @@ pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    // A part that is correlated with a query outside is computed for each of its rows.
+    // A subplan that is correlated with an outer query is computed for each outer row instead.
     let mut shared: BTreeMap<String, SubqueryAlias> = BTreeMap::new();
     for (name, (count, alias)) in parts {
         if (count > 1 || name.starts_with(ALWAYS)) && free(&alias.input)?.is_empty() {
@@ -122,7 +124,7 @@ pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
     Ok(None)
 }
 
-/// The plan with a part's rows wherever it stands.
+/// Replaces every occurrence of a subplan with a scan of its rows.
 pub fn replace(plan: LogicalPlan, part: &Part, batches: &[RecordBatch]) -> DfResult<LogicalPlan> {
     let nullable = |field: &Arc<Field>| Arc::new(field.as_ref().clone().with_nullable(true));
     let fields: Vec<Arc<Field>> = part.plan.schema().fields().iter().map(nullable).collect();

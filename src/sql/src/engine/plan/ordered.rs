@@ -1,4 +1,4 @@
-//! ORDER BY inside aggregates. No aggregate of an optimised plan needs its input sorted:
+//! Rewrites ORDER BY inside aggregates, as in `array_agg(a ORDER BY b)`, so that no aggregate needs sorted input:
 //!
 //! | aggregate                              | its ORDER BY                                                        |
 //! |----------------------------------------|---------------------------------------------------------------------|
@@ -29,7 +29,7 @@ use std::sync::Arc;
 const LISTS: [&str; 3] = ["array_agg", "string_agg", "nth_value"];
 const COMPARE_KEYS: [&str; 2] = ["first_value", "last_value"];
 
-/// The optimised plan with aggregates that take their rows in any order.
+/// Rewrites the aggregates of an optimised plan so that they accept rows in any order.
 ///
 /// Errors: `InvalidStatement` for DISTINCT with an order by anything but the argument; `Unsupported` for a separator or a
 /// position that is not a constant.
@@ -43,7 +43,7 @@ pub fn without_input_order(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(rewritten.data)
 }
 
-/// The call that an expression is, if it has an ORDER BY.
+/// Returns the expression as an aggregate call, if it is one with an ORDER BY.
 fn ordered(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::Alias(alias) => ordered(&alias.expr),
@@ -87,7 +87,7 @@ fn rewritten(aggregate: Aggregate) -> DfResult<LogicalPlan> {
     Projection::try_new(outputs, Arc::new(unordered)).map(LogicalPlan::Projection)
 }
 
-/// Sort keys, each once. Names and casts to the same type are gone in the physical plan, so they make no difference.
+/// Removes repeated sort keys. Ignores aliases and casts to the same type, which the physical plan drops.
 fn without_repeats(keys: Vec<SortExpr>, input: &DFSchema) -> DfResult<Vec<SortExpr>> {
     let mut kept: Vec<SortExpr> = Vec::with_capacity(keys.len());
     for key in keys {
@@ -105,7 +105,7 @@ fn without_repeats(keys: Vec<SortExpr>, input: &DFSchema) -> DfResult<Vec<SortEx
     Ok(kept)
 }
 
-/// The aggregate that collects the values of a call with their sort keys.
+/// Builds the aggregate that collects the values of a call with their sort keys.
 fn entries(call: &AggregateFunction) -> DfResult<Expr> {
     let AggregateFunctionParams { args, distinct, filter, order_by, null_treatment } = &call.params;
     let value = args.first().cloned().unwrap_or_default();
@@ -121,7 +121,7 @@ fn entries(call: &AggregateFunction) -> DfResult<Expr> {
     Ok(Expr::AggregateFunction(collected))
 }
 
-/// An expression without the names and casts that the optimiser put around it.
+/// Strips the aliases and casts that the optimiser put around an expression.
 fn bare(expr: &Expr) -> &Expr {
     match expr {
         Expr::Alias(alias) => bare(&alias.expr),
@@ -130,7 +130,7 @@ fn bare(expr: &Expr) -> &Expr {
     }
 }
 
-/// The result of a call, computed from its entries.
+/// Builds the expression that computes the result of a call from its collected entries.
 fn result(call: &AggregateFunction, entries: Expr) -> DfResult<Expr> {
     let order = &call.params.order_by;
     match (call.func.name(), call.params.args.get(1).cloned()) {

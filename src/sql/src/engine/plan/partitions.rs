@@ -1,4 +1,5 @@
-//! Every node of a physical plan reads one partition. UNION ALL has one for each of its inputs; they are joined right above it.
+//! Makes every node of a physical plan read one partition. UNION ALL has one per input, so they are coalesced directly
+//! above it.
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
@@ -27,7 +28,7 @@ impl PhysicalOptimizerRule for OnePartition {
     }
 }
 
-/// The rows of a plan in one partition.
+/// Coalesces the output of a plan into one partition.
 pub fn coalesced(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match plan.output_partitioning().partition_count() {
         1 => plan,

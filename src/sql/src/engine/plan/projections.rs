@@ -12,7 +12,7 @@ use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_p
 use generics::Tree;
 use std::sync::Arc;
 
-/// The plan with its projections pushed down as far as is safe, and whether one had to be held back.
+/// Pushes projections down as far as is safe. Also returns whether one had to stay in place.
 pub fn pushed_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn ExecutionPlan>, bool)> {
     let mut is_held = false;
     let pushed = plan.transform_down(&mut |node| {
@@ -26,7 +26,8 @@ pub fn pushed_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn Executio
     Ok((pushed.data, is_held))
 }
 
-/// Whether a node is a projection that computes anything, or leads to one through projections: they are moved as one.
+/// Whether a node is a projection that computes an expression, or a chain of projections with one that does. A chain is
+/// moved as a whole.
 pub fn computes(node: &dyn ExecutionPlan) -> bool {
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
         let is_plain = projection.expr().iter().all(|item| item.expr.is::<Column>() || item.expr.is::<Literal>());

@@ -1,4 +1,4 @@
-//! The column types of WITH RECURSIVE.
+//! Widens the column types of WITH RECURSIVE.
 //!
 //! The planner casts the recursive term to the types of the first term, which rounds `n + 0.25` after a first `1.0`. Such
 //! casts are found in the plan, and the query is planned again with a first term of the wider types.
@@ -16,16 +16,16 @@ use model::{Code, Error, Result};
 use sqlparser::ast::{self, CastKind, ExactNumberInfo, Query, SelectItem, SetExpr, TimezoneInfo};
 use std::collections::HashMap;
 
-/// The scale of a column whose digits grow with each step, as in a product: that of DECIMAL without (p,s).
+/// The scale of a column whose scale grows with each step, as in a product. It is that of DECIMAL without (p,s).
 const GROWING_SCALE: i8 = 10;
 /// The largest scale that leaves room for every BIGINT.
 const SCALE_MAX: i8 = 19;
-/// How often a query is planned at most. Each round can widen the columns that are computed from widened ones.
+/// The maximum number of times a query is planned. Each round can widen columns that are computed from widened ones.
 const ROUNDS_MAX: usize = 8;
 /// The alias of a first term whose columns are cast.
 const FIRST: &str = "__first";
 
-/// The columns of recursive queries by their planned names, each with the type that it is widened to.
+/// The columns of recursive queries, by planned name, each with the type that it is widened to.
 #[derive(Default)]
 pub struct Widened {
     columns: HashMap<String, Vec<(String, Option<ast::DataType>)>>,
@@ -33,7 +33,7 @@ pub struct Widened {
 }
 
 impl Widened {
-    /// Notes the columns that lose digits or time in this plan, and returns whether there are any.
+    /// Records the columns that lose digits or the time of day in this plan, and returns whether there are any.
     ///
     /// Errors: `WrongType` when there still are after `ROUNDS_MAX` plans.
     pub fn add_from(&mut self, plan: &LogicalPlan) -> Result<bool> {
@@ -69,13 +69,13 @@ impl Widened {
         Ok(is_changed)
     }
 
-    /// Casts the first terms in a resolved query to the types that were noted.
+    /// Casts the first terms in a resolved query to the recorded types.
     pub fn apply(&mut self, query: &mut Query) -> Result<()> {
         if self.columns.is_empty() { Ok(()) } else { walk::change(query, self) }
     }
 }
 
-/// The type that a column of a projection had before the planner cast it; None if it did not.
+/// Returns the type that a projected column had before the planner cast it; None if it was not cast.
 fn type_before_cast(expr: &Expr, projection: &Projection) -> DfResult<Option<DataType>> {
     match expr {
         Expr::Alias(named) => type_before_cast(&named.expr, projection),
@@ -89,7 +89,7 @@ fn type_before_cast(expr: &Expr, projection: &Projection) -> DfResult<Option<Dat
     }
 }
 
-/// The type for a column of the first term that would lose a part of the computed values; None if it holds them.
+/// Returns a wider type for a column of the first term; None if its type already holds the computed values.
 fn wider(first: &DataType, computed: &DataType, was_widened: bool) -> Option<ast::DataType> {
     let scale = match (first, computed) {
         (DataType::Date32, DataType::Timestamp(_, zone)) => {

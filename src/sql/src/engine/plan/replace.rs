@@ -1,4 +1,4 @@
-//! Replaces parts of the expressions of a plan, whose columns keep their names.
+//! Helpers that replace subexpressions in a plan while keeping the names of its columns.
 
 use crate::engine::plan::unnest::{subquery_of, with_subquery};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -7,7 +7,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use generics::{Plan, Tree};
 
-/// Changes the expressions of a node, which keep their names.
+/// Maps the expressions of a node, keeping their names.
 pub fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Expr>) -> DfResult<LogicalPlan> {
     let (names, is_sort) = (NamePreserver::new(&node), matches!(node, LogicalPlan::Sort(_)));
     let mut named = |expr: Expr| {
@@ -15,14 +15,14 @@ pub fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Exp
         change(expr).map(|expr| Transformed::yes(if is_sort { expr } else { name.restore(expr) }))
     };
     let changed = node.map_exprs(&mut |expr| match expr {
-        // Its members have names, and it has none.
+        // The members of a grouping set have names, but the set itself has none.
         Expr::GroupingSet(_) => expr.map_children(&mut named),
         expr => named(expr),
     })?;
     Ok(changed.data)
 }
 
-/// Replaces the outermost parts of an expression for which `other` returns one.
+/// Replaces the outermost subexpressions for which `other` returns a replacement.
 pub fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
     let changed = expr.transform_down(&mut |part| {
         Ok(other(&part).map_or(Transformed::no(part), |new| Transformed::new(new, true, TreeNodeRecursion::Jump)))
@@ -30,7 +30,7 @@ pub fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<E
     Ok(changed.data)
 }
 
-/// The same in the subqueries of an expression, at any depth.
+/// Applies `replace_exprs` in the subqueries of an expression, at any depth.
 pub fn replaced_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
     let changed = expr.transform_up(&mut |part| {
         let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
@@ -40,7 +40,7 @@ pub fn replaced_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>)
     Ok(changed.data)
 }
 
-/// The same in all nodes of a plan and of its subqueries.
+/// Applies `replace_exprs` in all nodes of a plan and of its subqueries.
 pub fn replaced_in_plan(plan: LogicalPlan, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<LogicalPlan> {
     let changed = plan.transform_up(&mut |node| {
         let node = map_named(node, &mut |expr| replaced(replaced_in_subqueries(expr, other)?, other))?;

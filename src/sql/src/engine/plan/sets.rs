@@ -1,7 +1,9 @@
-//! Set operations where the engine's differ from the standard's: types that do not go together, texts with marks, and ALL.
+//! Standard semantics for set operations: common column types, marked strings (CHAR(n), UUID, JSON), and the duplicate
+//! counts of `INTERSECT ALL` and `EXCEPT ALL`.
 //!
-//! The inputs of a UNION have the names of its columns. Where one input is left, or a UNION is part of another, the engine
-//! reads inputs by these names, and takes a column of a table further below for one that an input calls otherwise.
+//! All inputs of a UNION also get its column names. When only one input remains, or a UNION is nested in another,
+//! DataFusion reads inputs by these names, and can mistake a column of an underlying table for one that the input has
+//! renamed.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::ranks::row_number;
@@ -22,42 +24,42 @@ use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error};
 use std::sync::Arc;
 
-/// Digits after the point that a constant in quotes gives its column at most.
+/// The maximum scale that a quoted constant gives its column.
 const DIGITS_MAX: i8 = 30;
-/// The number of a row among those that are equal.
+/// The column that numbers a row among its duplicates.
 const OCCURRENCE: &str = "__occurrence";
 
-/// UNION with columns that mean the same, are of the same type and have the same names in all its inputs.
+/// Gives the columns of a UNION the same types, type marks and names in all inputs.
 ///
-/// Errors: `WrongType` for a text beside a number, and for kinds of values that do not compare; `NoSuchColumn` where ORDER BY
-/// names what only one input has, which the planner adds to that one.
+/// Errors: `WrongType` for incompatible types, such as a string and a number; `NoSuchColumn` if ORDER BY names a column
+/// that only one input has (the planner adds it to that input).
 pub fn united(union: Union) -> DfResult<Union> {
     let width = union.schema.fields().len();
     if union.inputs.iter().any(|input| input.schema().fields().len() != width) {
         let widest = union.inputs.iter().max_by_key(|input| input.schema().fields().len());
         let added = widest.and_then(|input| input.schema().fields().last()).map_or("", |field| field.name());
         let error = Error::new(Code::NoSuchColumn, format!("column \"{added}\" does not exist"));
-        return Err(wrap(error.with_hint("ORDER BY of a set operation goes by the columns of its result")));
+        return Err(wrap(error.with_hint("ORDER BY of a set operation can use only the columns of its result")));
     }
     let types = common_types(&union.inputs.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
-    // The union is made again, as its schema does not follow its inputs'.
+    // Rebuild the union, since its schema is not updated from its inputs.
     let named = union.schema.fields().iter().zip(types);
     let columns: Vec<Wanted> = named.map(|(field, common)| Wanted { name: field.name(), common }).collect();
     let inputs = union.inputs.iter().map(|input| alike(input, &columns)).collect::<DfResult<Vec<_>>>()?;
     Union::try_new_with_loose_types(inputs)
 }
 
-/// What a column of a set operation is in all its inputs.
+/// The common type of a column across all inputs of a set operation.
 struct Common {
-    /// Whether the inputs' marks differ, so that the column is a plain text without one.
+    /// Whether the inputs' type marks differ, so that the column is a plain string.
     is_mixed: bool,
-    /// The mark that all of them have, or get.
+    /// The type mark that all inputs have or get.
     mark: Option<ColumnType>,
     ty: Option<DataType>,
 }
 
 impl Common {
-    /// A column as it is in the result; None where it is that already.
+    /// Converts a column to the common type; None if it already has it.
     fn of(&self, column: &Expr, field: &FieldRef) -> Option<Expr> {
         if let Some(mark) = self.mark.filter(|mark| mark_of(field) != Some(*mark)) {
             let is_null = field.data_type().is_null();
@@ -77,9 +79,9 @@ impl Common {
     }
 }
 
-/// The common type of each column; the inputs have equally many.
+/// Returns the common type of each column. The inputs have the same number of columns.
 ///
-/// Errors: `WrongType` for a text beside a number, and for kinds of values that do not compare.
+/// Errors: `WrongType` for incompatible types, such as a string and a number.
 fn common_types(inputs: &[&LogicalPlan]) -> DfResult<Vec<Common>> {
     let width = inputs.first().map_or(0, |input| input.schema().fields().len());
     (0..width).map(|at| common_type(inputs, at)).collect()
@@ -88,7 +90,7 @@ fn common_types(inputs: &[&LogicalPlan]) -> DfResult<Vec<Common>> {
 fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<Common> {
     let all: Vec<&FieldRef> = inputs.iter().map(|input| input.schema().field(at)).collect();
     let constants: Vec<Option<&str>> = inputs.iter().map(|input| quoted(input, at)).collect();
-    // Constants in quotes, and NULL, are of whatever type stands beside them.
+    // Quoted constants and NULL take the type of the other inputs.
     let is_typed = |(field, constant): &(&&FieldRef, &Option<&str>)| constant.is_none() && !field.data_type().is_null();
     let typed: Vec<&FieldRef> = all.iter().zip(&constants).filter(is_typed).map(|(field, _)| *field).collect();
     let constants: Vec<&str> = constants.into_iter().flatten().collect();
@@ -115,7 +117,7 @@ fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<Common> {
     Ok(Common { is_mixed, mark, ty: ty.map(|ty| with_digits(ty, &constants)) })
 }
 
-/// Whether a constant can be of a marked type without being cut.
+/// Whether a constant fits a marked type without truncation.
 fn fits(text: &str, mark: ColumnType) -> bool {
     match mark {
         ColumnType::Char { length } | ColumnType::Varchar { length } => {
@@ -125,7 +127,7 @@ fn fits(text: &str, mark: ColumnType) -> bool {
     }
 }
 
-/// A decimal type with as many digits after the point as the constants have.
+/// Widens a decimal type to the scale of the constants.
 fn with_digits(ty: DataType, constants: &[&str]) -> DataType {
     let DataType::Decimal128(_, scale) = ty else { return ty };
     let digits = constants.iter().filter_map(|text| i8::try_from(text.trim().split_once('.')?.1.len()).ok()).max();
@@ -138,7 +140,7 @@ fn with_digits(ty: DataType, constants: &[&str]) -> DataType {
     }
 }
 
-/// The constant in quotes that a column is.
+/// Returns the value of a column if it is a quoted constant.
 fn quoted(input: &LogicalPlan, at: usize) -> Option<&str> {
     match input {
         LogicalPlan::Distinct(Distinct::All(input)) => quoted(input, at),
@@ -156,7 +158,7 @@ fn quoted(input: &LogicalPlan, at: usize) -> Option<&str> {
     }
 }
 
-/// INTERSECT and EXCEPT, of which the planner's have the types of their first input.
+/// Converts the inputs of INTERSECT or EXCEPT to common types. The planner uses the types of the first input.
 ///
 /// Errors: as `common_types`.
 pub fn of_common_types(join: Join) -> DfResult<Transformed<Join>> {
@@ -175,9 +177,9 @@ pub fn of_common_types(join: Join) -> DfResult<Transformed<Join>> {
     Join::try_new(left, right, on, filter, join_type, join_constraint, null_equality, null_aware).map(Transformed::yes)
 }
 
-/// The input with columns of these types, under their names.
+/// Converts the columns of an input to these types, keeping their names.
 fn converted(input: &LogicalPlan, types: &[Common]) -> DfResult<Transformed<LogicalPlan>> {
-    // Different values may become one.
+    // Convert below DISTINCT, because different values may become equal.
     if let LogicalPlan::Distinct(Distinct::All(input)) = input {
         let input = converted(input, types)?;
         return Ok(input.update_data(|input| LogicalPlan::Distinct(Distinct::All(Arc::new(input)))));
@@ -196,7 +198,7 @@ fn converted(input: &LogicalPlan, types: &[Common]) -> DfResult<Transformed<Logi
     LogicalPlanBuilder::from(input.clone()).project(columns)?.build().map(Transformed::yes)
 }
 
-/// What a column of a UNION is to be in each input.
+/// The name and type that a column of a UNION must have in each input.
 struct Wanted<'a> {
     name: &'a str,
     common: Common,
@@ -213,7 +215,7 @@ impl Wanted<'_> {
     }
 }
 
-/// The input with these columns; as it is when it has them.
+/// Projects an input to these columns, unless it already has them.
 fn alike(input: &Arc<LogicalPlan>, columns: &[Wanted]) -> DfResult<Arc<LogicalPlan>> {
     let fields = input.schema().iter();
     let exprs: Vec<Expr> =
@@ -224,8 +226,8 @@ fn alike(input: &Arc<LogicalPlan>, columns: &[Wanted]) -> DfResult<Arc<LogicalPl
     LogicalPlanBuilder::from(input.as_ref().clone()).project(exprs)?.build().map(Arc::new)
 }
 
-/// A recursive query whose terms have the columns that it reads itself by: the planner gave them the types of the first term
-/// as it was then.
+/// Converts both terms of a recursive query to the column types of its work table. The planner took these from the
+/// first term, before our rewrites.
 pub fn recursive(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
     let mut read_by = query.schema.clone();
     query.recursive_term.apply(&mut |node| {
@@ -250,20 +252,21 @@ pub fn recursive(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
     Ok(query)
 }
 
-/// INTERSECT ALL and EXCEPT ALL, which the planner writes as it does those without ALL, but for DISTINCT.
+/// Whether a join is an INTERSECT ALL or EXCEPT ALL. The planner builds them like the forms without ALL, but omits the
+/// DISTINCT.
 pub fn is_of_all(join: &Join) -> bool {
     is_set_operation(join)
         && !matches!(&*join.left, LogicalPlan::Distinct(Distinct::All(_)))
         && !join.on.iter().any(|(left, _)| left.try_as_col().is_some_and(|column| column.name == OCCURRENCE))
 }
 
-/// Whether it is an INTERSECT or EXCEPT.
+/// Whether a join implements INTERSECT or EXCEPT.
 fn is_set_operation(join: &Join) -> bool {
     matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
         && join.null_equality == NullEquality::NullEqualsNull
 }
 
-/// Rows that occur several times meet as often as they do on both sides: the first with the first, and so on.
+/// Makes a join respect duplicate counts: the n-th copy of a row on the left matches only its n-th copy on the right.
 pub fn counted(join: Join) -> DfResult<LogicalPlan> {
     let columns = join.left.schema().columns();
     let (left, left_number) = numbered(&join.left)?;

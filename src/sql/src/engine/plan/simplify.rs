@@ -1,19 +1,18 @@
-//! Expressions that the engine's rule simplifies wrongly, kept from it or put into a form that it gets right.
+//! Protects expressions that DataFusion's simplifier gets wrong.
 //!
-//! **Two IN lists about the same.** Of `x IN (1, 2) AND x IN (3, 4)` the rule makes FALSE, and of `x NOT IN (1, 2) OR x
-//! NOT IN (3, 4)` TRUE, also when x is NULL and so is the result. Among the conjuncts of a filter that makes no
-//! difference, and lists are left to it there. Elsewhere one of the two goes through a function of which the rule knows
-//! nothing; it is taken out again when the plan is optimised.
+//! **Two IN lists on the same expression.** The rule turns `x IN (1, 2) AND x IN (3, 4)` into FALSE, and `x NOT IN (1,
+//! 2) OR x NOT IN (3, 4)` into TRUE, although the result is NULL if x is. Among the conjuncts of a filter this makes no
+//! difference. Elsewhere one list is wrapped in `opaque` until the plan is optimised.
 //!
-//! **Products and quotients of decimals with 0 and 1.** The rule makes one of the operands of them, which has fewer digits than
-//! the product, and a comparison that was planned with the product's type can then not be made. So a CAST to that type stands
-//! around each.
+//! **A decimal multiplied or divided by 0 or 1.** The rule replaces the operation with an operand, which has fewer
+//! digits, so a comparison that was planned with the product's type fails. So the operation is wrapped in a CAST to its
+//! type.
 //!
-//! **`x # x`.** The rule makes 0 of it, and `y` of `x # y # x`, also where x is NULL. So the right side of each `#` goes through that
-//! function too.
+//! **`x # x`.** The rule turns it into 0, and `x # y # x` into `y`, even if x is NULL. So the right side of each `#` is
+//! wrapped in `opaque`.
 //!
-//! **CASE of conditions.** Of `CASE WHEN a THEN b ELSE c END` the rule makes ANDs and ORs when b and c are conditions, and then all are
-//! computed for all rows. Where one of them may fail it becomes `CASE TRUE WHEN a`, which stays a CASE.
+//! **A boolean CASE.** The rule turns `CASE WHEN a THEN b ELSE c END` into ANDs and ORs, whose operands are evaluated
+//! for all rows. If one may fail, the expression becomes `CASE TRUE WHEN a`, which the rule leaves alone.
 
 use crate::engine::plan::dependencies::{apart, is_apart};
 use crate::engine::plan::guards;
@@ -31,7 +30,7 @@ use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// The engine's rule.
+/// Wraps DataFusion's rule that simplifies expressions.
 #[derive(Debug)]
 pub struct SimplifiedRightly(pub Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -68,7 +67,7 @@ impl OptimizerRule for SimplifiedRightly {
     }
 }
 
-/// Whether there may be something to do: most plans have nothing.
+/// Whether a node has an expression that may need protection. Most have none.
 fn has_candidates(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply_exprs(&mut |expr| {
@@ -113,7 +112,7 @@ fn prepared(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     })
 }
 
-/// The first of two lists of which the rule takes what is in both, or in one of them alone, and there may be nothing.
+/// Returns the first of two IN lists that the rule would intersect or subtract, which may leave an empty list.
 fn merged_lists(expr: &Expr) -> Option<&InList> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else { return None };
     let (Expr::InList(l), Expr::InList(r)) = (&**left, &**right) else { return None };
@@ -129,12 +128,12 @@ fn is_xor(expr: &Expr) -> bool {
     matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, right, .. }) if !is_apart(right))
 }
 
-/// `CASE WHEN`, without a value that is compared.
+/// Whether the expression is a searched CASE: `CASE WHEN`, without an operand.
 fn is_searched(expr: &Expr) -> bool {
     matches!(expr, Expr::Case(case) if case.expr.is_none())
 }
 
-/// A product or quotient with 0 or 1.
+/// Whether the expression is a multiplication, division or modulo with an operand of 0 or 1.
 fn is_of_neutral(expr: &Expr) -> bool {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else { return false };
     let is_neutral = |side: &Expr| {

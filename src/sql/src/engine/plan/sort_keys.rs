@@ -1,7 +1,7 @@
-//! ORDER BY keeps all its keys.
+//! Keeps all keys of ORDER BY, as in `SELECT ... FROM (SELECT a FROM t GROUP BY a) s JOIN u USING (a) ORDER BY a, b`.
 //!
-//! DataFusion's rule that removes repeated expressions also removes the sort keys that it takes to be determined by earlier ones.
-//! Its functional dependencies do not hold above joins, nor where keys are NULL.
+//! DataFusion's rule that removes repeated expressions also removes sort keys that it believes earlier keys determine.
+//! But its functional dependencies do not hold above joins, or for NULL keys.
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
@@ -9,7 +9,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// That rule, for GROUP BY only. The physical plan drops repeated sort keys by itself.
+/// Applies that rule to GROUP BY only. The physical plan drops repeated sort keys by itself.
 #[derive(Debug)]
 pub struct KeepsSortKeys(pub Arc<dyn OptimizerRule + Send + Sync>);
 

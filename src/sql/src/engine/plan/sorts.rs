@@ -1,8 +1,9 @@
-//! The sorts of a physical plan: those of the query stay where they were written, and each window gets its own.
+//! Places the sorts of a physical plan: the query's own stay where they were written, and each window gets its own.
 //!
-//! DataFusion's rule for this, `EnsureRequirements`, moves and removes sorts by what it infers about the order of rows. It
-//! sorts below an OFFSET by the order above it, and its inferences are wrong around outer joins, grouping sets and running
-//! aggregates. They would save little here, because scans have no order. `place::order` removes the sorts that repeat another.
+//! DataFusion's rule for this, `EnsureRequirements`, moves and removes sorts based on the row order that it infers. It
+//! sorts below an OFFSET by the order above it, and its inferences are wrong around outer joins, grouping sets and
+//! running aggregates. They would save little here, because scans are unordered. `distribution::order` removes
+//! redundant sorts.
 
 use crate::engine::run::gather::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
@@ -60,14 +61,14 @@ fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc
     })
 }
 
-/// The functions of a window node, which all have the same partitions and order. None for other nodes.
+/// Returns the functions of a window node, which all have the same partitions and order. None for other nodes.
 pub fn window_functions(node: &dyn ExecutionPlan) -> Option<&[Arc<dyn WindowExpr>]> {
     let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
     bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr))
 }
 
 fn input_order(function: &dyn WindowExpr) -> Option<LexOrdering> {
-    // As a plain ORDER BY sorts, so that one by the same columns needs no sort of its own.
+    // Use the direction of a plain ORDER BY, so that an ORDER BY on the same columns needs no second sort.
     let partitions = function.partition_by().iter();
     let partitions = partitions.map(|key| PhysicalSortExpr::new_default(key.clone()).asc().nulls_last());
     LexOrdering::new(partitions.chain(function.order_by().iter().cloned()))

@@ -1,5 +1,5 @@
-//! Uncorrelated scalar subqueries: each runs once, before its statement is optimised, and stands in it as the literal
-//! that it gave. So a comparison with one can choose an index, and one that gives two rows is an error.
+//! Uncorrelated scalar subqueries. Each runs once, before its statement is optimised, and is replaced by its value. So
+//! `WHERE id = (SELECT max(id) FROM t)` can use an index. A subquery that returns two rows is an error.
 
 use crate::engine::plan::unnest::free;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
 
-/// The subqueries to run first, none of which is inside of another.
+/// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one.
 pub fn find(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     let mut found = Vec::new();
     plan.apply_deep(&mut |node| {
@@ -30,7 +30,7 @@ pub fn find(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     Ok(found)
 }
 
-/// Puts values in place of subqueries.
+/// Replaces subqueries with their values.
 pub fn replace(plan: LogicalPlan, values: &[(Subquery, ScalarValue)]) -> DfResult<LogicalPlan> {
     let replaced = plan.transform_up_deep(&mut |node| {
         let names = NamePreserver::new(&node);

@@ -1,7 +1,8 @@
-//! Joins stay in a plan with volatile functions.
+//! Prevents join elimination in a plan with volatile functions: `SELECT DISTINCT t.a, random() FROM t LEFT JOIN u ON
+//! ...`.
 //!
-//! Below DISTINCT, DataFusion's rule removes a join that only repeats rows. With `random()` in between, the repeated rows
-//! are not duplicates.
+//! Below DISTINCT, DataFusion's rule removes a join that only repeats rows. But with `random()` in between, the
+//! repeated rows are not duplicates.
 
 use crate::engine::plan::calls::is_volatile;
 use datafusion::common::tree_node::Transformed;
@@ -10,7 +11,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// That rule, which takes a whole plan, for plans without such functions.
+/// Applies that rule, which takes a whole plan, only to plans without volatile functions.
 #[derive(Debug)]
 pub struct UnlessVolatile(pub Arc<dyn OptimizerRule + Send + Sync>);
 

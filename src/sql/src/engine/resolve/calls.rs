@@ -1,8 +1,9 @@
-//! Calls of users' functions: the arguments are resolved in the caller's scope, the function's query in an empty one,
-//! and only then are they put together. So neither can capture a name of the other.
+//! Resolves calls of user-defined functions. The arguments are resolved in the caller's scope and the function's query
+//! in an empty one, and only then are they combined. So neither can capture a name of the other.
 //!
-//! An argument that has one value wherever it stands takes the place of its parameter, so that it can choose an index or
-//! be a LIMIT. Any other stays in the caller's query, and `plan::calls` passes its value:
+//! An argument that has the same value wherever it is evaluated replaces its parameter, so that it can select an index
+//! or be a LIMIT. Any other argument stays in the caller's query, and `plan::semantics::shared_values` passes its
+//! value:
 //!
 //! | call                                | as planned                                                        |
 //! |-------------------------------------|-------------------------------------------------------------------|
@@ -32,7 +33,7 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 impl Resolver<'_> {
-    /// The resolved expression of a call that stands for a value.
+    /// Resolves a call of a function that returns a single value.
     pub fn call(&mut self, call: FunctionCall) -> Result<Expr> {
         let FunctionCall { name, body, mut arguments } = call;
         self.exprs(&mut arguments)?;
@@ -48,7 +49,7 @@ impl Resolver<'_> {
         for (at, argument) in arguments.iter_mut().enumerate() {
             let contents = Contents::of(argument, self.is_aggregate);
             let is_aggregated_column = aggregated.contains(&at) && Names::of(argument)?.reads_outer_column();
-            // An aggregate makes the caller's query a grouped one, also when the function does not read it.
+            // An aggregate makes the caller's query a grouped one, even if the function does not use the argument.
             if contents.is_volatile || contents.returns_rows || contents.reads_other_rows || is_aggregated_column {
                 let id = text(&format!("{}.{}", self.functions + 1, at + 1));
                 let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
@@ -62,13 +63,13 @@ impl Resolver<'_> {
         })
     }
 
-    /// Resolves a call in FROM, which becomes a derived table. None for anything else.
+    /// Resolves a call in FROM, which becomes a derived table. Returns None for any other table factor.
     pub fn call_in_from(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Option<Scope>> {
-        let TableFactor::Function { name, args, alias: known_as, .. } = factor else { return Ok(None) };
+        let TableFactor::Function { name, args, alias: table_alias, .. } = factor else { return Ok(None) };
         let Some(FunctionCall { name, mut body, mut arguments }) = FunctionCall::take(name, args) else {
             return Ok(None);
         };
-        let known_as: Option<TableAlias> = known_as.take();
+        let table_alias: Option<TableAlias> = table_alias.take();
         self.laterally(before, |resolver| resolver.exprs(&mut arguments))?;
         self.check_by_row("the arguments of a function in FROM", &arguments)?;
         let mut names = Names::of(&mut arguments)?;
@@ -81,15 +82,15 @@ impl Resolver<'_> {
         let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Own))?;
         self.mistaken.extend(names.qualifiers);
         self.fill(&mut body, &arguments)?;
-        let shown = known_as.as_ref().map_or(name, |alias| fold(&alias.name).text);
+        let shown = table_alias.as_ref().map_or(name, |alias| fold(&alias.name).text);
         let planned = self.planned(&shown, before);
-        let columns = renamed(known_as.as_ref(), outputs)?;
+        let columns = renamed(table_alias.as_ref(), outputs)?;
         let sorts = sorts_of(&mut body);
         *factor = derived(*body, alias(&planned), is_lateral);
         Ok(Some(Scope::of(Relation::new(Some(shown), planned, columns).ordered(&sorts))))
     }
 
-    /// Makes a volatile argument of a function in FROM a scalar subquery, all of whose copies share one value.
+    /// Turns a volatile argument of a function in FROM into a scalar subquery, so that all its copies share one value.
     fn compute_once(&mut self, argument: &mut Expr, function: &str) -> Result<()> {
         let contents = Contents::of(argument, self.is_aggregate);
         if !contents.is_volatile && !contents.returns_rows {
@@ -107,8 +108,8 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Resolves a part of a function's query. It sees nothing of the caller, and its tables get other names than the
-    /// caller's and the arguments' have.
+    /// Resolves a part of a function's query. It cannot see the caller's names, and its tables are named differently
+    /// from those of the caller and of the arguments.
     fn in_function<T>(&mut self, name: &str, names: &Names, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let (levels, known) = (std::mem::take(&mut self.levels), self.hidden.len());
         self.hidden.extend(levels.iter().flat_map(Level::relations).map(|relation| relation.planned.clone()));
@@ -121,7 +122,7 @@ impl Resolver<'_> {
         resolved.map_err(|error| error.about(format_args!("function \"{name}\"")))
     }
 
-    /// A function's query as a resolved expression. It stays a query unless it is one expression with one value.
+    /// Resolves a function's query to an expression. It stays a subquery unless it is one expression with one value.
     fn value_of(&mut self, mut body: Box<Query>, column: &str) -> Result<Expr> {
         let has_one_value = |expr: &&Expr| {
             let contents = Contents::of(expr, self.is_aggregate);
@@ -135,14 +136,14 @@ impl Resolver<'_> {
         Ok(Expr::Subquery(body))
     }
 
-    /// Puts resolved arguments in place of the parameters.
+    /// Replaces the parameters with resolved arguments.
     ///
     /// Errors: `LimitExceeded`.
     fn fill(&mut self, body: &mut impl walk::Tree, arguments: &[Expr]) -> Result<()> {
         fill(body, &mut |at| {
             let argument = arguments.get(at).ok_or_else(|| Error::internal("a parameter has no argument"))?;
             self.copies.take(argument, 1).map_err(|_| {
-                Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
+                Error::new(Code::LimitExceeded, "the arguments of functions are too long, or are used too many times")
             })?;
             Ok(argument.clone())
         })?;
@@ -150,12 +151,12 @@ impl Resolver<'_> {
     }
 }
 
-/// The planned names in resolved arguments.
+/// The planned table names that occur in resolved arguments.
 #[derive(Default)]
 struct Names {
-    /// Of the tables and WITH queries in their subqueries.
+    /// The tables and CTEs in their subqueries.
     tables: BTreeSet<String>,
-    /// Of the tables whose columns they read.
+    /// The tables whose columns they read.
     qualifiers: BTreeSet<String>,
 }
 
@@ -194,8 +195,8 @@ impl walk::Change for Names {
     }
 }
 
-/// The parameters in those aggregates of a resolved function that read no column, as in `sum(x)`. With a column of the
-/// caller in place of `x`, SQL would make it an aggregate of the caller's query.
+/// Returns the parameters in those aggregates of a resolved function that read no column, as in `sum(x)`. If a column
+/// of the caller replaced `x`, SQL would make it an aggregate of the caller's query.
 fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Result<BTreeSet<usize>> {
     #[derive(Default)]
     struct Operands {
@@ -231,7 +232,8 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
     Ok(aggregates.1)
 }
 
-/// The name of the column of a call's subquery. The planner tells subqueries apart by it, so only equal calls share it.
+/// Returns the column name for a call's subquery. The planner identifies subqueries by it, so only equal calls share
+/// it.
 fn column_name(function: &str, arguments: &[Expr]) -> String {
     let mut hasher = DefaultHasher::new();
     function.hash(&mut hasher);
@@ -239,7 +241,8 @@ fn column_name(function: &str, arguments: &[Expr]) -> String {
     format!("{CALL}{:x}", hasher.finish())
 }
 
-/// NULL of an argument's type. The front casts every argument but a decimal, whose digits the plan finds out later.
+/// Returns a NULL of an argument's type. The SQL front end casts every argument except a decimal, whose digits are
+/// determined later.
 fn null_like(argument: &Expr) -> Expr {
     let data_type = match argument {
         Expr::Cast { data_type, .. } => data_type.clone(),

@@ -1,4 +1,4 @@
-//! Names in expressions, and the queries in them.
+//! Resolves the names in expressions and in their subqueries.
 
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::row_of;
@@ -27,8 +27,8 @@ impl Resolver<'_> {
         walk::change(part, &mut names)
     }
 
-    /// What a name by itself stands for: a column of the innermost query that has one, or a column of the result where these may
-    /// be named.
+    /// Resolves an unqualified name to a column of the innermost query that has it, or to a result column in the
+    /// clauses that allow this.
     fn named(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if let Some(column) = self.levels[at].column(name)? {
@@ -63,25 +63,25 @@ impl Resolver<'_> {
             }
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{table}.{name}\" does not exist"));
-        Err(error.with_hint(format!("no table is called \"{table}\" that can be seen from there")))
+        Err(error.with_hint(format!("no table named \"{table}\" is visible in this part of the query")))
     }
 
-    /// A column of the result, in the clauses that may name it.
+    /// Resolves a name to a result column, in the clauses that allow this.
     fn output_called(&mut self, name: &str) -> Result<Option<Expr>> {
         let Some(level) = self.levels.last().filter(|level| level.shows_outputs) else { return Ok(None) };
         let Some(at) = level.output(name)? else { return Ok(None) };
         self.copy_of_output(at).map(Some)
     }
 
-    /// The expression of a column of the result once more.
+    /// Returns a copy of the expression of a result column.
     pub fn copy_of_output(&mut self, at: usize) -> Result<Expr> {
         let output = self.levels.last().and_then(|level| level.outputs.get(at));
-        let output = output.ok_or_else(|| Error::internal("a column of the result is not there"))?;
+        let output = output.ok_or_else(|| Error::internal("a result column is missing"))?;
         self.copies.take(&output.expr, 1)?;
         Ok(output.expr.clone())
     }
 
-    /// The row of a table, as a list of its columns.
+    /// Expands the row of a table to a list of its columns.
     fn row(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if let Some(relation) = self.levels[at].relation(name)? {
@@ -97,7 +97,7 @@ impl Resolver<'_> {
         Err(no_such_row(name))
     }
 
-    /// Notes the tables outside that the planner would take for columns inside.
+    /// Records the outer tables in `expr` that the planner would mistake for columns of an inner query.
     fn seen_from(&mut self, at: usize, expr: Expr) -> Result<Expr> {
         if at + 1 < self.levels.len() {
             let mut tables = Tables(Vec::new());
@@ -109,7 +109,7 @@ impl Resolver<'_> {
         Ok(expr)
     }
 
-    /// `count(a.*)` counts the rows that a join found.
+    /// Returns the argument for `count(a.*)`, which counts the rows of `a` that a join matched.
     fn count_of_rows(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if self.levels[at].relation(name)?.is_none() {
@@ -125,7 +125,7 @@ impl Resolver<'_> {
         Err(no_such_row(name))
     }
 
-    /// Whether a name by itself is that of a table and of no column.
+    /// Whether an unqualified name is that of a table and not of a column.
     fn is_row(&self, name: &str) -> bool {
         let is_table = |level: &Level| matches!(level.relation(name), Ok(Some(_)));
         let is_column = |level: &Level| !matches!(level.column(name), Ok(None));
@@ -136,7 +136,7 @@ impl Resolver<'_> {
     }
 }
 
-/// The tables that an expression names.
+/// Collects the tables that an expression references.
 struct Tables(Vec<String>);
 
 impl walk::Read for Tables {
@@ -150,9 +150,9 @@ impl walk::Read for Tables {
 
 struct Names<'r, 'a> {
     resolver: &'r mut Resolver<'a>,
-    /// Queries that have been resolved; the walk is shown others in their places.
+    /// Resolved subqueries. The walk sees placeholders instead, so that it does not resolve them again.
     resolved: Vec<Query>,
-    /// The call of a user's function that the walk is at. It is resolved when the walk leaves its emptied place.
+    /// The call of a user-defined function that is being visited. It is resolved when the walk leaves its placeholder.
     call: Option<FunctionCall>,
     /// The name for the column of the next query.
     scalar: Option<String>,
@@ -218,7 +218,7 @@ impl walk::Change for Names<'_, '_> {
 }
 
 impl Names<'_, '_> {
-    /// The table whose row an expression is: `a.*`, or `a` where no column is called so.
+    /// Returns the table if an expression is a whole row: `a.*`, or `a` if no column has that name.
     fn row_named(&self, expr: &Expr) -> Option<String> {
         match expr {
             Expr::QualifiedWildcard(name, _) => Some(last_of(name)),
@@ -227,7 +227,7 @@ impl Names<'_, '_> {
         }
     }
 
-    /// The planner ignores clauses that a function has no use for.
+    /// Rejects clauses that a function does not support. The planner would silently ignore them.
     fn check_clauses(&self, function: &Function) -> Result<()> {
         let list = if let FunctionArguments::List(list) = &function.args { Some(list) } else { None };
         let clauses = list.map_or(&[][..], |list| &list.clauses[..]);
@@ -240,26 +240,26 @@ impl Names<'_, '_> {
         let is_window = function.over.is_some() && functions::is_window_function(&name);
         let is_aggregate = !is_window && (self.resolver.is_aggregate)(&name);
         let fault = if is_aggregate && is_in_group && is_ordered {
-            "can not have both ORDER BY and WITHIN GROUP"
+            "cannot have both ORDER BY and WITHIN GROUP"
         } else if is_distinct && is_in_group && ["mode", "percentile_disc"].contains(&name.as_str()) {
-            "takes no DISTINCT"
+            "does not accept DISTINCT"
         } else if is_distinct && list.is_some_and(|list| list.args.iter().any(is_star)) {
-            "can not have DISTINCT with *"
+            "cannot have DISTINCT with *"
         } else if is_aggregate {
             return Ok(());
         } else if is_in_group && functions::is_window_function(&name) {
             return Err(Error::new(Code::Unsupported, format!("{name} with WITHIN GROUP is not supported")));
         } else if is_distinct || is_ordered || is_in_group || (function.filter.is_some() && !is_window) {
-            "is no aggregate: it takes no DISTINCT, FILTER or ORDER BY"
+            "is not an aggregate and does not accept DISTINCT, FILTER or ORDER BY"
         } else if !is_window && (function.over.is_some() || function.null_treatment.is_some()) {
-            "is no window function or aggregate: it takes no OVER, IGNORE NULLS or RESPECT NULLS"
+            "is not a window function or an aggregate and does not accept OVER, IGNORE NULLS or RESPECT NULLS"
         } else {
             return Ok(());
         };
         Err(Error::new(Code::InvalidStatement, format!("{} {fault}", function.name)))
     }
 
-    /// `count(a)` of a table a is `count(a.*)`.
+    /// Rewrites `count(a)` as `count(a.*)` if `a` is a table.
     fn with_rows_as_such(&self, function: &mut Function) {
         let FunctionArguments::List(list) = &mut function.args else { return };
         for arg in &mut list.args {
@@ -297,10 +297,10 @@ fn last_of(name: &ObjectName) -> String {
 }
 
 pub fn no_such_row(table: &str) -> Error {
-    Error::new(Code::NoSuchTable, format!("no table in FROM is called \"{table}\""))
+    Error::new(Code::NoSuchTable, format!("no table in FROM is named \"{table}\""))
 }
 
-/// `a.b[1]` is about a column `a.b`.
+/// Makes `a.b[1]` a subscript of the column `a.b`.
 fn with_whole_name(root: &mut Expr, access_chain: &mut Vec<AccessExpr>) {
     let Expr::Identifier(first) = root else { return };
     let mut parts = vec![first.clone()];
@@ -313,8 +313,8 @@ fn with_whole_name(root: &mut Expr, access_chain: &mut Vec<AccessExpr>) {
     }
 }
 
-/// The name of a scalar subquery's column, which no other one has: the planner calls the subquery by it, and takes no two
-/// aggregates, windows or groups that it calls the same. Subqueries of the same text have the same.
+/// Returns a unique name for a scalar subquery's column. The planner names the subquery after it, and rejects two
+/// aggregates, windows or grouping keys with the same name. Subqueries with the same SQL text get the same name.
 fn name_of_scalar(query: &Query) -> String {
     let mut hasher = DefaultHasher::new();
     query.to_string().hash(&mut hasher);
@@ -322,13 +322,13 @@ fn name_of_scalar(query: &Query) -> String {
 }
 
 impl Level {
-    /// The position of the result's column of this name.
+    /// Returns the position of the result column with this name.
     ///
-    /// Errors: `InvalidStatement` when several have it that are not the same.
+    /// Errors: `InvalidStatement` if several different columns have it.
     pub fn output(&self, name: &str) -> Result<Option<usize>> {
-        let mut places = (0..self.outputs.len()).filter(|at| self.outputs[*at].name == name);
-        let Some(first) = places.next() else { return Ok(None) };
-        match places.any(|at| self.outputs[at].expr != self.outputs[first].expr) {
+        let mut positions = (0..self.outputs.len()).filter(|at| self.outputs[*at].name == name);
+        let Some(first) = positions.next() else { return Ok(None) };
+        match positions.any(|at| self.outputs[at].expr != self.outputs[first].expr) {
             true => Err(ambiguous(name, true)),
             false => Ok(Some(first)),
         }

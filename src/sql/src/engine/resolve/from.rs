@@ -1,4 +1,4 @@
-//! FROM: the tables and columns that a query can see, and joins by names as joins by conditions.
+//! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
 use crate::cluster::WHOLE_TABLE;
 use crate::engine::resolve::Resolver;
@@ -18,10 +18,10 @@ use sqlparser::ast::{
 };
 use std::sync::Arc;
 
-/// The column that says of a relation that it has a row.
+/// The marker column that shows whether a relation contributed a row to a join.
 pub const ROW: &str = "__row";
 
-/// Which rows of a join have what in a common column.
+/// The side of a join that supplies a common column, or whose columns are output.
 #[derive(Clone, Copy, PartialEq)]
 enum Whole {
     Left,
@@ -29,14 +29,14 @@ enum Whole {
     Either,
 }
 
-/// The columns that a query of these outputs has under an alias: pairs of the user's name and the planner's.
+/// Applies a table alias to a query's outputs. Returns pairs of the user's name and the planner's name.
 ///
 /// Errors: `InvalidStatement` when the alias names more columns than there are.
 pub fn renamed(alias: Option<&TableAlias>, outputs: Vec<Output>) -> Result<Vec<(String, String)>> {
     let names = alias.map_or(&[][..], |alias| &alias.columns[..]);
     if names.len() > outputs.len() {
         let name = alias.map(|alias| fold(&alias.name).text).unwrap_or_default();
-        let message = format!("\"{name}\" has {} columns, and {} names for them", outputs.len(), names.len());
+        let message = format!("\"{name}\" has {} columns, but {} column aliases", outputs.len(), names.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let name = |(at, output): (usize, Output)| match names.get(at) {
@@ -57,7 +57,7 @@ impl Resolver<'_> {
         before.into_iter().try_fold(Scope::default(), Scope::beside)
     }
 
-    /// `before` is what LATERAL can see besides, of the same FROM.
+    /// Resolves a chain of joins. `before` holds the earlier items of the same FROM, which LATERAL can see.
     fn joined(&mut self, tables: &mut TableWithJoins, before: &mut Vec<Scope>) -> Result<Scope> {
         let mut left = self.factor(&mut tables.relation, before)?;
         for join in &mut tables.joins {
@@ -68,7 +68,7 @@ impl Resolver<'_> {
         Ok(left)
     }
 
-    /// A name for a table that nothing else has that can be seen from within its query.
+    /// Returns a planned name for a table that differs from all others visible within its query.
     pub fn planned(&self, name: &str, before: &[Scope]) -> String {
         let around = self.levels.iter().flat_map(Level::relations);
         let beside = before.iter().flat_map(|scope| &scope.relations);
@@ -84,8 +84,8 @@ impl Resolver<'_> {
         without_lateral_before_unnest(factor);
         match factor {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
-            TableFactor::Table { name, alias: known_as, args: Some(TableFunctionArgs { args, .. }), .. }
-            | TableFactor::Function { name, alias: known_as, args, .. } => {
+            TableFactor::Table { name, alias: table_alias, args: Some(TableFunctionArgs { args, .. }), .. }
+            | TableFactor::Function { name, alias: table_alias, args, .. } => {
                 let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
                 if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
                     crate::functions::check(name)?;
@@ -95,33 +95,33 @@ impl Resolver<'_> {
                         self.laterally(before, |resolver| resolver.exprs(value))?;
                     }
                 }
-                Ok(self.function(function.unwrap_or_default(), known_as, 1, before))
+                Ok(self.function(function.unwrap_or_default(), table_alias, 1, before))
             }
-            TableFactor::UNNEST { alias: known_as, array_exprs, .. } => {
+            TableFactor::UNNEST { alias: table_alias, array_exprs, .. } => {
                 self.laterally(before, |resolver| resolver.exprs(array_exprs))?;
-                Ok(self.function("unnest".to_owned(), known_as, array_exprs.len(), before))
+                Ok(self.function("unnest".to_owned(), table_alias, array_exprs.len(), before))
             }
-            TableFactor::Derived { lateral, subquery, alias: known_as, .. } => {
+            TableFactor::Derived { lateral, subquery, alias: table_alias, .. } => {
                 let outputs = match lateral {
                     true => self.laterally(before, |resolver| resolver.subquery(subquery, Naming::Own))?,
                     false => self.derived(subquery, before)?,
                 };
-                let name = known_as.as_ref().map(|alias| fold(&alias.name).text);
+                let name = table_alias.as_ref().map(|alias| fold(&alias.name).text);
                 let planned = self.planned(name.as_deref().unwrap_or("__query"), before);
-                let columns = renamed(known_as.as_ref(), outputs)?;
-                *known_as = Some(alias(&planned));
+                let columns = renamed(table_alias.as_ref(), outputs)?;
+                *table_alias = Some(alias(&planned));
                 Ok(Scope::of(Relation::new(name, planned, columns).ordered(&sorts_of(subquery))))
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => self.joined(table_with_joins, before),
-            TableFactor::NestedJoin { table_with_joins, alias: Some(known_as) } => {
+            TableFactor::NestedJoin { table_with_joins, alias: Some(table_alias) } => {
                 let level = Level::of(self.joined(table_with_joins, before)?);
                 let columns = level.scopes.iter().flat_map(|scope| &scope.columns).cloned().collect::<Vec<_>>();
-                let name = fold(&known_as.name).text;
+                let name = fold(&table_alias.name).text;
                 let planned = self.planned(&name, before);
                 let outputs = Naming::Own.apply(&columns, &level, |_| false);
                 let items = columns.into_iter().zip(&outputs).map(|(column, output)| level.item(column.expr, output));
                 let query = select(items.collect(), vec![table_with_joins.as_ref().clone()], None);
-                let relation = Relation::new(Some(name), planned, renamed(Some(known_as), outputs)?);
+                let relation = Relation::new(Some(name), planned, renamed(Some(table_alias), outputs)?);
                 *factor = derived(query, alias(&relation.planned), false);
                 Ok(Scope::of(relation))
             }
@@ -129,7 +129,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// Resolves what can see the tables before it in the same FROM.
+    /// Runs `resolve` with the earlier tables of the same FROM in scope.
     pub fn laterally<T>(&mut self, before: &mut Vec<Scope>, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.levels.push(Level { scopes: std::mem::take(before), ..Level::default() });
         let resolved = resolve(self);
@@ -146,21 +146,26 @@ impl Resolver<'_> {
         outputs
     }
 
-    /// What gives rows without being a table: its column is called as its alias, or as itself.
-    fn function(&self, name: String, known_as: &mut Option<TableAlias>, width: usize, before: &[Scope]) -> Scope {
-        let name = known_as.as_ref().map_or(name, |alias| fold(&alias.name).text);
+    /// Returns the scope of a table function. By default its column is named after its alias, or after the function.
+    fn function(&self, name: String, table_alias: &mut Option<TableAlias>, width: usize, before: &[Scope]) -> Scope {
+        let name = table_alias.as_ref().map_or(name, |alias| fold(&alias.name).text);
         let mut columns: Vec<String> =
-            known_as.iter().flat_map(|alias| &alias.columns).map(|column| fold(&column.name).text).collect();
+            table_alias.iter().flat_map(|alias| &alias.columns).map(|column| fold(&column.name).text).collect();
         columns.resize(width.max(columns.len()), name.clone());
         let planned = self.planned(&name, before);
         let inner: Vec<String> = (0..columns.len()).map(value_column).collect();
         let inner = if width == 1 { columns.clone() } else { inner };
         let definition = |name: &String| TableAliasColumnDef { name: quoted(name), data_type: None };
-        *known_as = Some(TableAlias { columns: inner.iter().map(definition).collect(), ..alias(&planned) });
+        *table_alias = Some(TableAlias { columns: inner.iter().map(definition).collect(), ..alias(&planned) });
         Scope::of(Relation::new(Some(name), planned, columns.into_iter().zip(inner)))
     }
 
-    fn table(&mut self, name: &mut ObjectName, known_as: &mut Option<TableAlias>, before: &[Scope]) -> Result<Scope> {
+    fn table(
+        &mut self,
+        name: &mut ObjectName,
+        table_alias: &mut Option<TableAlias>,
+        before: &[Scope],
+    ) -> Result<Scope> {
         let parts: Vec<String> =
             name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold(part).text).collect();
         let (schema, table) = match &parts[..] {
@@ -168,25 +173,26 @@ impl Resolver<'_> {
             [schema, table] => (Some(schema.as_str()), table),
             _ => return Err(self.no_such_table(&name.to_string(), None)),
         };
-        let shown = known_as.as_ref().map_or_else(|| table.clone(), |alias| fold(&alias.name).text);
+        let shown = table_alias.as_ref().map_or_else(|| table.clone(), |alias| fold(&alias.name).text);
         let planned = self.planned(&shown, before);
         let relation = if let (None, Some(defined)) = (schema, self.defined(table)?) {
             *name = ObjectName::from(vec![quoted(&defined.planned)]);
             let outputs =
                 defined.columns.iter().map(|(name, planned)| Output { name: name.clone(), planned: planned.clone() });
-            Relation::new(Some(shown), planned, renamed(known_as.as_ref(), outputs.collect())?).ordered(&defined.sorts)
+            Relation::new(Some(shown), planned, renamed(table_alias.as_ref(), outputs.collect())?)
+                .ordered(&defined.sorts)
         } else {
             let (columns, stored) = self.columns_of(schema, table)?;
             let outputs = columns.into_iter().map(Output::as_planned).collect();
-            Relation { table: stored, ..Relation::new(Some(shown), planned, renamed(known_as.as_ref(), outputs)?) }
+            Relation { table: stored, ..Relation::new(Some(shown), planned, renamed(table_alias.as_ref(), outputs)?) }
         };
         let is_called_so =
             matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == relation.planned);
-        *known_as = (!is_called_so).then(|| alias(&relation.planned));
+        *table_alias = (!is_called_so).then(|| alias(&relation.planned));
         Ok(Scope::of(relation))
     }
 
-    /// The columns of a stored table, or of a view.
+    /// Returns the columns of a stored table or of a view.
     fn columns_of(&self, schema: Option<&str>, name: &str) -> Result<(Vec<String>, Option<Arc<Table>>)> {
         let is_whole = schema == Some(WHOLE_TABLE);
         if let Some(columns) = self.schema.system_columns(schema.unwrap_or(PUBLIC), name) {
@@ -221,7 +227,7 @@ impl Resolver<'_> {
 
     fn join(&mut self, left: Scope, right: Scope, join: &mut Join) -> Result<Scope> {
         use JoinOperator as J;
-        let (whole, shows, constraint) = match &mut join.join_operator {
+        let (supplier, shows, constraint) = match &mut join.join_operator {
             J::Join(on) | J::Inner(on) | J::Left(on) | J::LeftOuter(on) => (Whole::Left, Whole::Either, on),
             J::Right(on) | J::RightOuter(on) => (Whole::Right, Whole::Either, on),
             J::FullOuter(on) => (Whole::Either, Whole::Either, on),
@@ -236,7 +242,7 @@ impl Resolver<'_> {
             }
             JoinConstraint::Natural => common_names(&left, &right)?,
             JoinConstraint::On(_) => Vec::new(),
-            // The parser takes it for a CROSS JOIN.
+            // The parser accepts this as a CROSS JOIN.
             JoinConstraint::None => {
                 let message = format!("the join with {} has no ON", join.relation);
                 return Err(Error::new(Code::InvalidStatement, message).with_hint("write ON or USING, or CROSS JOIN"));
@@ -250,7 +256,7 @@ impl Resolver<'_> {
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
         }
-        let (common, condition) = common_columns(&left, &right, &names, whole)?;
+        let (common, condition) = common_columns(&left, &right, &names, supplier)?;
         *constraint = JoinConstraint::On(condition);
         let sides = [left.columns.len(), left.relations.len()];
         let mut both = one_side(left.beside(right)?, sides, shows);
@@ -260,7 +266,7 @@ impl Resolver<'_> {
     }
 }
 
-/// `LATERAL unnest(...)` is `unnest(...)`, but the parser takes it for a call of another function.
+/// Rewrites `LATERAL unnest(...)` as `unnest(...)`. The parser reads it as a call of an ordinary function.
 fn without_lateral_before_unnest(factor: &mut TableFactor) {
     let TableFactor::Function { name, args, alias, .. } = factor else { return };
     if !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == "unnest") {
@@ -282,7 +288,7 @@ fn without_lateral_before_unnest(factor: &mut TableFactor) {
     }
 }
 
-/// What a semi join shows; `sides` says how many columns and relations are the left one's.
+/// Keeps the side that a semi or anti join outputs. `sides` holds the numbers of columns and relations on the left.
 fn one_side(mut both: Scope, sides: [usize; 2], shows: Whole) -> Scope {
     let [columns, relations] = sides;
     match shows {
@@ -299,9 +305,9 @@ fn one_side(mut both: Scope, sides: [usize; 2], shows: Whole) -> Scope {
     both
 }
 
-/// The names that NATURAL joins by, in the order of the left side.
+/// Returns the column names that NATURAL joins on, in the order of the left side.
 ///
-/// Errors: `InvalidStatement` for a name that several columns there have.
+/// Errors: `InvalidStatement` if such a name is ambiguous on the left side.
 fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
     let mut names: Vec<String> = Vec::new();
     for column in &left.columns {
@@ -313,10 +319,10 @@ fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// The columns that two sides have in common, and the condition that they are equal.
+/// Returns the common columns of two sides, and the condition that they are equal.
 ///
-/// Errors: `NoSuchColumn`; `InvalidStatement` for a name that several columns of a side have.
-fn common_columns(left: &Scope, right: &Scope, names: &[String], whole: Whole) -> Result<(Vec<Column>, Expr)> {
+/// Errors: `NoSuchColumn`; `InvalidStatement` for a name that is ambiguous on one side.
+fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Whole) -> Result<(Vec<Column>, Expr)> {
     let of = |side: &Scope, name: &String| match side.only(name)? {
         Some(column) => Ok(column.expr.clone()),
         None => {
@@ -333,7 +339,7 @@ fn common_columns(left: &Scope, right: &Scope, names: &[String], whole: Whole) -
             Some(before) => binary(before, BinaryOperator::And, equal),
             None => equal,
         });
-        let expr = match whole {
+        let expr = match supplier {
             Whole::Left => l,
             Whole::Right => r,
             Whole::Either => call("coalesce", vec![l, r]),
@@ -345,8 +351,8 @@ fn common_columns(left: &Scope, right: &Scope, names: &[String], whole: Whole) -
     Ok((common, condition))
 }
 
-/// Makes one tree of tables that are separated by commas where a LATERAL within a join may look at one before: the planner
-/// joins each of them by itself first.
+/// Merges comma-separated tables into one join tree if a LATERAL inside a join may reference an earlier one. The
+/// planner would plan each item separately first.
 fn in_one_tree(from: &mut Vec<TableWithJoins>) {
     use JoinOperator as J;
     let is_lateral = |join: &Join| match &join.relation {
@@ -354,7 +360,7 @@ fn in_one_tree(from: &mut Vec<TableWithJoins>) {
         TableFactor::UNNEST { .. } => true,
         _ => false,
     };
-    // Those that a table more on the left changes nothing about.
+    // Joins whose result is not affected by an extra table on the left.
     let is_plain = |join: &Join| {
         matches!(join.join_operator, J::Join(_) | J::Inner(_) | J::Left(_) | J::LeftOuter(_) | J::CrossJoin(_))
     };
@@ -372,7 +378,7 @@ fn in_one_tree(from: &mut Vec<TableWithJoins>) {
     *from = trees;
 }
 
-/// Gives relations that something counts the rows of a column that is never NULL but where a join found no row.
+/// Adds a marker column to each relation in `count(a.*)`. It is NULL only where an outer join found no row.
 pub fn with_rows(from: &mut [TableWithJoins], scope: &Scope) {
     for relation in scope.relations.iter().filter(|relation| relation.is_counted) {
         from.iter_mut().any(|tables| with_row(tables, relation));
@@ -409,7 +415,7 @@ fn with_row(tables: &mut TableWithJoins, relation: &Relation) -> bool {
     })
 }
 
-/// What the planner calls a table of FROM.
+/// Returns the planner's name of a table in FROM.
 pub fn planned_name(factor: &TableFactor) -> Option<String> {
     let name = match factor {
         TableFactor::Table { alias: Some(alias), .. }
@@ -422,7 +428,7 @@ pub fn planned_name(factor: &TableFactor) -> Option<String> {
     Some(fold(name).text)
 }
 
-/// The column that says that a relation has a row.
+/// Returns the marker column of a relation.
 pub fn row_of(relation: &str) -> Expr {
     column(relation, ROW)
 }

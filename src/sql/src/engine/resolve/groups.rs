@@ -1,4 +1,5 @@
-//! GROUP BY: what its keys are, and the columns that a table's primary key determines, which join the key when they are asked for.
+//! Resolves the keys of GROUP BY. If they include a table's primary key, the other columns of that table that the query
+//! uses are added as keys.
 
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::scope::{Level, Relation};
@@ -17,10 +18,10 @@ fn is_set(key: &Expr) -> bool {
     matches!(key, Expr::GroupingSets(_) | Expr::Rollup(_) | Expr::Cube(_))
 }
 
-/// A function that returns its row: it only makes an expression another one.
+/// A function that returns its argument. It only makes an expression differ from an equal one.
 const APART: &str = "only_row";
 
-/// A column of the result before it was told apart from others.
+/// Strips the wrappers that distinguish a result column from equal ones.
 fn as_written(mut expr: &Expr) -> &Expr {
     while let Expr::Function(function) = expr
         && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
@@ -47,10 +48,11 @@ impl Resolver<'_> {
         keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets))
     }
 
-    /// A name by itself is that of a column of a table before one of the result, and a number is a place in the result.
+    /// Resolves a grouping key. An unqualified name is a table column before a result column, and a number is a
+    /// position in the result.
     fn group_key(&mut self, key: &mut Expr, has_sets: bool) -> Result<()> {
         bare(key);
-        let place = match key {
+        let position = match key {
             Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => {
                 return sets.iter_mut().flatten().try_for_each(|key| self.group_key(key, has_sets));
             }
@@ -64,13 +66,13 @@ impl Resolver<'_> {
             }
             _ => ordinal(key).map(|at| self.place("GROUP BY", at)).transpose()?,
         };
-        if let Some(at) = place {
+        if let Some(at) = position {
             self.tell_key_apart(at, has_sets);
             *key = self.copy_of_output(at)?;
             return Ok(());
         }
         self.exprs(key)?;
-        // An expression that the result has is its first such column.
+        // An expression that occurs in the select list means the first such column.
         let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
         if let Some(at) = outputs.iter().position(|output| has_sets && as_written(&output.expr) == key) {
             self.tell_key_apart(at, has_sets);
@@ -79,8 +81,8 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Gives a column of the result that is a key an expression of its own where the planner would mistake it: a number is none of
-    /// its places, and in grouping sets two such columns are two keys, also when they are the same in the tables.
+    /// Wraps a result column that is a grouping key if the planner would misread it. A numeric constant must not be
+    /// read as a position, and in grouping sets two equal columns must stay two keys.
     fn tell_key_apart(&mut self, at: usize, has_sets: bool) {
         let Some(level) = self.levels.last_mut().filter(|level| !level.keys.contains(&at)) else { return };
         let Some(mut expr) = level.outputs.get(at).map(|output| output.expr.clone()) else { return };
@@ -95,7 +97,7 @@ impl Resolver<'_> {
     }
 }
 
-/// Adds the columns that are read outside of aggregates.
+/// Adds to GROUP BY the columns that a grouped primary key determines and that are read outside aggregates.
 pub fn complete(
     select: &mut Select,
     sorts: &[OrderByExpr],
@@ -127,7 +129,8 @@ pub fn complete(
     Ok(())
 }
 
-/// HAVING makes one group of all rows, also where the query has neither keys nor aggregates, which the planner asks for.
+/// Makes HAVING without keys or aggregates treat all rows as one group, by adding the aggregate that the planner
+/// requires.
 pub fn make_one(select: &mut Select, level: &Level, is_aggregate: &dyn Fn(&str) -> bool) {
     let has_keys = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let exprs = level.outputs.iter().map(|output| &output.expr).chain(&select.having);
@@ -141,7 +144,7 @@ pub fn make_one(select: &mut Select, level: &Level, is_aggregate: &dyn Fn(&str) 
     });
 }
 
-/// Whether the keys have the whole primary key of a stored table.
+/// Whether the keys include the whole primary key of a stored table.
 fn is_grouped(relation: &Relation, keys: &[Expr]) -> bool {
     relation.table.as_ref().is_some_and(|table| {
         let is_key = |at: &usize| keys.contains(&column(&relation.planned, &table.columns[*at].name));
@@ -149,15 +152,15 @@ fn is_grouped(relation: &Relation, keys: &[Expr]) -> bool {
     })
 }
 
-/// The columns of some tables that are read outside of aggregates, in subqueries too.
+/// Collects the columns of some tables that are read outside aggregates, in subqueries too.
 pub struct Read<'a> {
     grouped: &'a [&'a str],
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    /// Aggregates around the place, and how many there were around each query that it is in.
+    /// The current depth in aggregates, and that of each enclosing query.
     inside: usize,
     around: Vec<usize>,
     columns: Vec<Expr>,
-    /// Whether there is an aggregate that no subquery has.
+    /// Whether there is an aggregate outside subqueries.
     has_aggregate: bool,
 }
 
@@ -204,10 +207,10 @@ impl walk::Read for Read<'_> {
     }
 }
 
-/// Whether expressions have an aggregate of their own.
+/// Whether the expressions contain an aggregate outside subqueries.
 pub fn have_aggregate<'e>(exprs: impl Iterator<Item = &'e Expr>, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
     let mut read = Read::new(&[], is_aggregate);
-    // Reading refuses nothing.
+    // This visitor never fails.
     exprs.for_each(|expr| walk::read(expr, &mut read).unwrap_or_default());
     read.has_aggregate
 }

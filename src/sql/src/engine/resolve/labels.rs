@@ -1,4 +1,4 @@
-//! What the columns of a result are called where their text gives them no name: as in PostgreSQL.
+//! Default names of result columns without an alias, as in PostgreSQL.
 
 use crate::syntax::UNNAMED;
 use crate::syntax::fold;
@@ -6,12 +6,12 @@ use crate::syntax::types::column_type;
 use model::ColumnType;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField};
 
-/// The name of an expression of a select list.
+/// Returns the default column name for an expression of a select list.
 pub fn label(expr: &Expr) -> String {
     found(expr).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
 
-/// How well a name fits. That of a type or of a CASE gives way to a better one inside.
+/// The strength of a name. A weak name, that of a type or of a CASE, is replaced by a strong one from inside.
 #[derive(PartialEq)]
 enum Fit {
     Poor,
@@ -59,7 +59,7 @@ fn better(inner: Option<(String, Fit)>, own: &str) -> (String, Fit) {
     }
 }
 
-/// The name of the only column of a query.
+/// Returns the name of a query's first column.
 fn first(body: &SetExpr) -> Option<(String, Fit)> {
     match body {
         SetExpr::Query(query) => first(&query.body),
@@ -74,12 +74,12 @@ fn first(body: &SetExpr) -> Option<(String, Fit)> {
     }
 }
 
-/// What a column of VALUES is called, by its place from 0.
+/// Returns the name of a column of VALUES, by its position from 0.
 pub fn value_column(at: usize) -> String {
     format!("column{}", at + 1)
 }
 
-/// What PostgreSQL itself calls a type.
+/// Returns PostgreSQL's internal name of a type.
 fn type_name(ty: &DataType) -> String {
     use ColumnType as T;
     match ty {
@@ -122,9 +122,9 @@ mod tests {
     use crate::syntax::dialect::PicodataDialect;
     use sqlparser::parser::Parser;
 
-    /// As PostgreSQL 15 calls them.
+    /// The expected names are those of PostgreSQL 15.
     #[test]
-    fn columns_are_called_as_in_postgresql() {
+    fn columns_are_named_as_in_postgresql() {
         for (written, name) in [
             ("1.5", "?column?"),
             ("'secret'", "?column?"),

@@ -1,24 +1,25 @@
-//! What the names of a query mean.
+//! Name resolution.
 //!
-//! Every name is looked up here, by SQL's rules, and written down in full. The planner, whose rules are others, is left with
-//! nothing to decide: it would take a name that several tables inside a subquery have for one outside, and `a.id` for a part
-//! of a column `a`.
+//! Every name is resolved here, by SQL's rules, and written in full, so that DataFusion's planner has nothing to
+//! decide. Its rules differ: it would resolve a name that is ambiguous inside a subquery to an outer column, and read
+//! `a.id` as a field of a column `a`.
 //!
 //! | as written                              | as planned                                                     |
 //! |-----------------------------------------|----------------------------------------------------------------|
 //! | `id`, `A.id`                            | `"a"."id"`                                                     |
 //! | `*`, `a.*`                              | the columns, those of USING first                              |
 //! | `USING (id)`, `NATURAL JOIN`            | `ON "a"."id" = "b"."id"`; of a FULL join `id` is a COALESCE    |
-//! | a table that is called as one outside   | another alias                                                  |
+//! | a table with the name of an outer table | another alias                                                  |
 //! | `t AS u (x)`                            | the table's own names                                          |
 //! | `GROUP BY 1`, `ORDER BY total`          | the expression, the column of the result                       |
-//! | `GROUP BY` a primary key                | with the table's other columns that are asked for              |
+//! | `GROUP BY` a primary key                | with the table's other columns that are selected               |
 //! | `a.* IS NULL`, `count(a.*)`             | `("a"."x", "a"."y") IS NULL`, a count of a column that is never NULL |
 //! | `OVER w`, `OVER (w ORDER BY a)`         | with the definition of the window                              |
-//! | columns of one name in a result         | names of their own                                             |
+//! | result columns with the same name       | unique names                                                    |
 //! | FROM a query with ORDER BY alone        | with its ORDER BY, also in `array_agg` and the like            |
 //!
-//! Comes in: a query as it was parsed, or one that was resolved before. Goes out: plain SQL, and what users call its columns.
+//! The input is a parsed query, or one that was resolved before. The output is plain SQL, and the column names that
+//! users see.
 
 mod calls;
 mod exprs;
@@ -45,9 +46,9 @@ use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SetExpr};
 use std::collections::BTreeSet;
 use with::Defined;
 
-/// Resolves the names of a query in place, and gives the columns of its result.
+/// Resolves the names of a query in place, and returns the columns of its result.
 ///
-/// Errors: `NoSuchTable`, `NoSuchColumn`; `InvalidStatement` for names that could mean several things.
+/// Errors: `NoSuchTable`, `NoSuchColumn`; `InvalidStatement` for ambiguous names.
 pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&str) -> bool) -> Result<Vec<Output>> {
     let mut resolver = Resolver {
         schema,
@@ -70,28 +71,28 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
 struct Resolver<'a> {
     schema: &'a dyn Schema,
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    /// What the place can see, from the outermost query inwards.
+    /// The visible scopes, from the outermost query inwards.
     levels: Vec<Level>,
-    /// Planned names of tables before a derived table in its FROM: it can not see them, but the planner looks there for what
-    /// a LATERAL within it names.
+    /// Planned names of the tables before a derived table in its FROM. The derived table cannot see them, but the
+    /// planner searches them for names in a LATERAL within it.
     hidden: Vec<String>,
-    /// What WITH clauses define that the place can see.
+    /// The visible CTEs.
     defined: Vec<Defined>,
-    /// Operands of the set operation that is being resolved.
+    /// The number of operands so far in the set operation that is being resolved.
     operands: usize,
-    /// Planned names of all queries of WITH RECURSIVE so far. They differ, so that a plan can be matched with its text.
+    /// Planned names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
     recursive: BTreeSet<String>,
-    /// Parts of WITH that run once.
+    /// The number of CTEs and arguments so far that are marked to run once.
     once: usize,
-    /// Calls of users' functions whose queries the place is in.
+    /// The nesting depth in the queries of user-defined functions.
     functions: usize,
-    /// Tables that the planner would take for columns, by their planned names.
+    /// Planned names of the tables that the planner would mistake for columns.
     mistaken: BTreeSet<String>,
     copies: Copies,
 }
 
 impl Resolver<'_> {
-    /// A query that stands by itself: not an operand of the one around it.
+    /// Resolves a subquery, as opposed to an operand of the enclosing set operation.
     fn subquery(&mut self, query: &mut Query, naming: Naming<'_>) -> Result<Vec<Output>> {
         let operands = std::mem::take(&mut self.operands);
         let outputs = self.query(query, naming);
@@ -145,7 +146,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// ORDER BY of a set operation goes by the columns of its result and nothing else.
+    /// Resolves ORDER BY of a set operation, which may use only the columns of its result.
     fn sort_set(&mut self, order_by: &mut OrderBy, outputs: &[Output]) -> Result<()> {
         let OrderByKind::Expressions(sorts) = &mut order_by.kind else { return Ok(()) };
         let column =
@@ -162,7 +163,7 @@ impl Resolver<'_> {
                 }
                 None => self.exprs(expr).map_err(|error| match error.code {
                     Code::NoSuchColumn => error.with_hint(
-                        "ORDER BY of a set operation goes by the columns of its result, which have the first query's names",
+                        "ORDER BY of a set operation can use only the columns of its result, which have the first query's names",
                     ),
                     _ => error,
                 })?,
@@ -173,7 +174,7 @@ impl Resolver<'_> {
     }
 }
 
-/// A query in parentheses is the query itself.
+/// Removes redundant parentheses around the body of a query.
 fn without_parentheses(query: &mut Query) {
     while let SetExpr::Query(inner) = &mut *query.body {
         if !crate::syntax::is_bare(inner) {

@@ -1,7 +1,9 @@
-//! The order of a derived table, which no standard keeps and reports rely on, as PostgreSQL has it.
+//! Preserves the order of a derived table, as PostgreSQL does. The standard does not require it, but reports rely on
+//! it.
 //!
-//! `SELECT ... FROM (SELECT ... ORDER BY x) q` is ordered by `q.x`, so that a LIMIT takes the first rows, and so is what
-//! aggregates like `array_agg` and windows without an order of their own read. Where something else is joined there is no order.
+//! `SELECT ... FROM (SELECT ... ORDER BY x) q` is ordered by `q.x`, so that a LIMIT takes the first rows. Aggregates
+//! like `array_agg` and windows without their own order also read rows in this order. A join with another table
+//! discards the order.
 
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::outputs::Output;
@@ -14,15 +16,15 @@ use sqlparser::ast::{
     OrderByOptions, Query, SelectItem, SetExpr, WindowType,
 };
 
-/// A column that the rows of a query are ordered by, as the planner knows it.
+/// A sort column of a query, by its planned name.
 pub type Sort = (String, OrderByOptions);
 
 /// Aggregates whose result depends on the order of the rows.
 const IN_ORDER: [&str; 6] = ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value"];
-/// Window functions that go by the place of a row and by nothing else.
+/// Window functions that depend only on the position of a row.
 const BY_PLACE: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 
-/// By which of its columns a resolved query is ordered; those that it does not have are added, unseen.
+/// Returns the sort columns of a resolved query. Keys that it does not output are added as hidden columns.
 pub fn sorts_of(query: &mut Query) -> Vec<Sort> {
     let Some(OrderByKind::Expressions(sorts)) = query.order_by.as_ref().map(|order_by| &order_by.kind) else {
         return Vec::new();
@@ -58,8 +60,8 @@ pub fn sorts_of(query: &mut Query) -> Vec<Sort> {
 }
 
 impl Resolver<'_> {
-    /// Moves the ORDER BY of a resolved SELECT with a set-returning function to a query around it, if it has keys that
-    /// are not in the result: the planner can not add columns behind such a function.
+    /// Moves the ORDER BY of a resolved SELECT with a set-returning function to an enclosing query, if it has keys that
+    /// are not in the result. The planner cannot add columns above such a function.
     pub fn sort_returned_rows(&self, query: &mut Query, outputs: &[Output]) {
         let (SetExpr::Select(select), Some(_)) = (&*query.body, &query.order_by) else { return };
         let returns_rows = |item: &SelectItem| match item {
@@ -87,7 +89,7 @@ impl Resolver<'_> {
 }
 
 impl Relation {
-    /// The relation with its rows in an order.
+    /// Sets the order of the relation's rows.
     pub fn ordered(mut self, sorts: &[Sort]) -> Self {
         let sort = |(name, options): &Sort| OrderByExpr {
             expr: column(&self.planned, name),
@@ -100,7 +102,7 @@ impl Relation {
 }
 
 impl Level {
-    /// The order in which the rows of its FROM come: there is one when they come of one relation.
+    /// Returns the order of the rows of its FROM. There is one only if FROM has a single relation.
     pub fn sorts(&self) -> &[OrderByExpr] {
         match &self.scopes[..] {
             [scope] => match &scope.relations[..] {
@@ -112,7 +114,7 @@ impl Level {
     }
 }
 
-/// Has a function read its rows in an order, if it is one of those that have one and says nothing of it.
+/// Gives an order-sensitive aggregate or window function this order, unless it specifies its own.
 pub fn read_in_order(function: &mut Function, sorts: &[OrderByExpr]) {
     let Some(name) = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text) else {
         return;

@@ -1,4 +1,4 @@
-//! The columns of a result: what users call them, and under which names the planner keeps them apart.
+//! The columns of a result: the names that users see, and the unique names that the planner uses.
 
 use crate::engine::resolve::scope::{Column, Level, unused_from};
 use crate::syntax::parts::quoted;
@@ -10,30 +10,31 @@ use std::collections::{HashMap, HashSet};
 pub struct Output {
     /// The name that users see.
     pub name: String,
-    /// The planner's name: no other column of the result is called so.
+    /// The planner's name, which is unique in the result.
     pub planned: String,
 }
 
 impl Output {
-    /// A column whose name is good enough for the planner.
+    /// Creates a column whose name the planner can use unchanged.
     pub fn as_planned(name: String) -> Self {
         Self { planned: name.clone(), name }
     }
 }
 
-/// How the planner is to call the columns of a query.
+/// The way to choose the planner's names for the columns of a query.
 #[derive(Clone, Copy, Debug)]
 pub enum Naming<'n> {
-    /// Names as users have them, as far as that tells columns apart.
+    /// The user's names, made unique where necessary.
     Own,
-    /// Names that no other operand of a set operation has: the planner joins the operands by these names.
+    /// Names that no other operand of a set operation has, because the planner joins the operands by name.
     Operand(usize),
     /// The name of the only column.
     Given(&'n str),
 }
 
 impl Naming<'_> {
-    /// Names for the columns of a query with this FROM; those that `is_taken` only where the column itself is called so.
+    /// Names the columns of a query with this FROM. A name that `is_taken` is used only for the source column of that
+    /// name.
     pub fn apply(self, columns: &[Column], from: &Level, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
         let mut outputs: Vec<Output> = Vec::with_capacity(columns.len());
         let (mut planned, mut numbers) = (HashSet::new(), HashMap::new());
@@ -44,7 +45,7 @@ impl Naming<'_> {
                 Naming::Operand(number) => format!("__{number}_{}", column.name),
                 Naming::Given(name) => name.to_owned(),
             };
-            // Counted on for columns of one name: there may be thousands.
+            // The suffix counter is kept per name, since there may be thousands of equal names.
             let number = numbers.entry(wanted.clone()).or_insert(1);
             let is_known = |name: &str| planned.contains(name) || (!is_plain && is_taken(name));
             let name = unused_from(&wanted, number, is_known);
@@ -56,19 +57,20 @@ impl Naming<'_> {
 }
 
 impl Level {
-    /// The name that a column of its tables has for the planner. One of a query outside has none that comes out by itself.
+    /// Returns the planner's name of a column of this level's tables. None for an outer column, which always needs an
+    /// alias.
     fn inner_name<'e>(&self, expr: &'e Expr) -> Option<&'e String> {
         let Expr::CompoundIdentifier(parts) = expr else { return None };
         let [table, name] = &parts[..] else { return None };
         self.relations().any(|relation| relation.planned == table.value).then_some(&name.value)
     }
 
-    /// Whether a column comes out under the name that it comes in by.
+    /// Whether a column is output under its input name.
     pub fn passes_on(&self, expr: &Expr, output: &Output) -> bool {
         self.inner_name(expr) == Some(&output.planned)
     }
 
-    /// A column as an item of a select list.
+    /// Builds the select list item for a column.
     pub fn item(&self, expr: Expr, output: &Output) -> SelectItem {
         match self.passes_on(&expr, output) {
             true => SelectItem::UnnamedExpr(expr),
@@ -77,7 +79,7 @@ impl Level {
     }
 }
 
-/// VALUES of nothing, which stands in a tree while its place is empty.
+/// Returns an empty VALUES, a placeholder for a query that was taken out of the tree.
 pub fn no_values() -> Values {
     Values { explicit_row: false, value_keyword: false, rows: Vec::new() }
 }

@@ -1,5 +1,5 @@
-//! Clauses that are evaluated before there are groups and windows: what needs these is refused there by name. The planner
-//! would find out late, and say so in its own terms.
+//! Rejects aggregates and window functions in clauses that are evaluated before grouping or windowing. The planner
+//! would notice late, with a message in its own terms.
 
 use crate::engine::resolve::Resolver;
 use crate::syntax::fold;
@@ -7,7 +7,7 @@ use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{Expr, ObjectNamePart, Query};
 
-/// Aggregates and window functions of the query itself, not of its subqueries.
+/// Finds aggregates and window functions of the query itself, not of its subqueries.
 struct Calls<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
     depth: usize,
@@ -48,7 +48,7 @@ impl Resolver<'_> {
         if !self.calls(clause)?.has_window {
             return Ok(());
         }
-        let error = Error::new(Code::InvalidStatement, format!("a window function can not be used in {name}"));
+        let error = Error::new(Code::InvalidStatement, format!("a window function cannot be used in {name}"));
         Err(error.with_hint("compute it in a derived table, and use its column"))
     }
 
@@ -58,7 +58,7 @@ impl Resolver<'_> {
         if !self.calls(clause)?.has_aggregate {
             return Ok(());
         }
-        let error = Error::new(Code::InvalidStatement, format!("an aggregate can not be used in {name}"));
+        let error = Error::new(Code::InvalidStatement, format!("an aggregate cannot be used in {name}"));
         Err(error.with_hint("compute it in a derived table, and use its column"))
     }
 }

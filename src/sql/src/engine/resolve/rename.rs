@@ -1,4 +1,4 @@
-//! Other names for tables that the planner would take for columns.
+//! Renames tables that the planner would mistake for columns of the same name.
 
 use crate::engine::resolve::from::planned_name;
 use crate::syntax::parts::{alias, quoted};
@@ -7,9 +7,9 @@ use model::Result;
 use sqlparser::ast::{Expr, Query, TableFactor};
 use std::collections::BTreeSet;
 
-/// Renames these tables wherever a resolved query names them.
-pub fn tables(query: &mut Query, mistaken: &BTreeSet<String>) -> Result<()> {
-    if mistaken.is_empty() { Ok(()) } else { walk::change(query, &mut Renamed(mistaken)) }
+/// Renames these tables wherever a resolved query references them.
+pub fn tables(query: &mut Query, names: &BTreeSet<String>) -> Result<()> {
+    if names.is_empty() { Ok(()) } else { walk::change(query, &mut Renamed(names)) }
 }
 
 struct Renamed<'a>(&'a BTreeSet<String>);
@@ -22,12 +22,12 @@ impl walk::Change for Renamed<'_> {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some(name) = planned_name(factor).filter(|name| self.0.contains(name)) else { return Ok(()) };
         match factor {
-            TableFactor::Table { alias: known_as, .. }
-            | TableFactor::Derived { alias: known_as, .. }
-            | TableFactor::Function { alias: known_as, .. }
-            | TableFactor::UNNEST { alias: known_as, .. } => {
-                let known_as = known_as.get_or_insert_with(|| alias(&name));
-                known_as.name = quoted(&other(&name));
+            TableFactor::Table { alias: table_alias, .. }
+            | TableFactor::Derived { alias: table_alias, .. }
+            | TableFactor::Function { alias: table_alias, .. }
+            | TableFactor::UNNEST { alias: table_alias, .. } => {
+                let table_alias = table_alias.get_or_insert_with(|| alias(&name));
+                table_alias.name = quoted(&other(&name));
             }
             _ => {}
         }

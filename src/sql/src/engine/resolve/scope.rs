@@ -1,4 +1,4 @@
-//! The tables and columns that a place of a query can see, and how names find them.
+//! Scopes: the tables and columns that are visible at a point in a query, and name lookup in them.
 
 use crate::syntax::parts::column;
 use model::error::nearest;
@@ -6,26 +6,26 @@ use model::{Code, Error, Result, Table};
 use sqlparser::ast::{Expr, Ident, OrderByExpr};
 use std::sync::Arc;
 
-/// A column by the name that users give it, and what the planner reads for it.
+/// A column's name for users, and the expression that the planner gets for it.
 #[derive(Clone, Debug)]
 pub struct Column {
     pub name: String,
     pub expr: Expr,
 }
 
-/// A table in FROM, or a query that stands for one.
+/// A table or a subquery in FROM.
 #[derive(Debug)]
 pub struct Relation {
-    /// The relation's name; None where the query gives it none.
+    /// The relation's name; None if the query gives it none.
     pub name: Option<String>,
-    /// The planner's name of the relation: no other table that can be seen beside it is called so.
+    /// The planner's name of the relation, which is unique among the visible tables.
     pub planned: String,
     pub columns: Vec<Column>,
     /// The stored table, whose primary key determines its other columns.
     pub table: Option<Arc<Table>>,
-    /// The order in which its rows come, if it says so.
+    /// The order of its rows, if it has one.
     pub sorts: Vec<OrderByExpr>,
-    /// Whether something asks if the relation has a row at all.
+    /// Whether `count(relation.*)` is used, which needs a marker column.
     pub is_counted: bool,
 }
 
@@ -38,11 +38,11 @@ impl Relation {
     }
 }
 
-/// What one side of a join, or a whole FROM, has.
+/// The relations and columns of one side of a join, or of a whole FROM.
 #[derive(Debug, Default)]
 pub struct Scope {
     pub relations: Vec<Relation>,
-    /// What `*` stands for, and what can be named without a table.
+    /// The columns that `*` expands to, and that can be named without a table.
     pub columns: Vec<Column>,
 }
 
@@ -51,15 +51,15 @@ impl Scope {
         Self { columns: relation.columns.clone(), relations: vec![relation] }
     }
 
-    /// Both scopes side by side.
+    /// Combines two scopes.
     ///
-    /// Errors: `InvalidStatement` when two tables have one name.
+    /// Errors: `InvalidStatement` if two tables have the same name.
     pub fn beside(mut self, other: Scope) -> Result<Self> {
         self.columns.extend(other.columns);
         for relation in other.relations {
             if relation.name.is_some() && self.relations.iter().any(|known| known.name == relation.name) {
                 let name = relation.name.unwrap_or_default();
-                let message = format!("two tables in FROM are called \"{name}\"");
+                let message = format!("two tables in FROM are named \"{name}\"");
                 return Err(Error::new(Code::InvalidStatement, message).with_hint("give one of them an alias"));
             }
             self.relations.push(relation);
@@ -67,20 +67,20 @@ impl Scope {
         Ok(self)
     }
 
-    /// The one column of this name.
+    /// Returns the column with this name, if any.
     ///
-    /// Errors: `InvalidStatement` for a name that several have.
+    /// Errors: `InvalidStatement` for an ambiguous name.
     pub fn only(&self, name: &str) -> Result<Option<&Column>> {
         only(self.columns.iter(), name)
     }
 }
 
-/// The columns that one query adds to what can be seen around it.
+/// The names that one query level adds to those of the enclosing queries.
 #[derive(Debug, Default)]
 pub struct Level {
-    /// Its FROM; behind LATERAL the parts of it that come before.
+    /// The scope of its FROM; inside LATERAL, the earlier items of that FROM.
     pub scopes: Vec<Scope>,
-    /// The columns of its result, for the clauses that may name them where no table has the name.
+    /// Its result columns, which some clauses may reference if no table has the name.
     pub outputs: Vec<Column>,
     pub shows_outputs: bool,
     /// The positions of those outputs that are keys of its GROUP BY.
@@ -96,14 +96,14 @@ impl Level {
         self.scopes.iter().flat_map(|scope| &scope.relations)
     }
 
-    /// Errors: `InvalidStatement` for a name that several columns have.
+    /// Errors: `InvalidStatement` for an ambiguous name.
     pub fn column(&self, name: &str) -> Result<Option<&Column>> {
         only(self.scopes.iter().flat_map(|scope| &scope.columns), name)
     }
 
-    /// A column of a table that is called `table`; None when there is no such table.
+    /// Returns a column of the table named `table`; None if there is no such table.
     ///
-    /// Errors: `NoSuchColumn`; `InvalidStatement` for a name that several have.
+    /// Errors: `NoSuchColumn`; `InvalidStatement` for an ambiguous name.
     pub fn column_of(&self, table: &str, name: &str) -> Result<Option<&Column>> {
         let Some(relation) = self.relation(table)? else { return Ok(None) };
         match only(relation.columns.iter(), name)? {
@@ -116,19 +116,19 @@ impl Level {
         }
     }
 
-    /// Errors: `InvalidStatement` when two tables that can be seen are called so.
+    /// Errors: `InvalidStatement` if two visible tables have this name.
     pub fn relation(&self, name: &str) -> Result<Option<&Relation>> {
         let mut found = self.relations().filter(|relation| relation.name.as_deref() == Some(name));
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {
-                let message = format!("\"{name}\" could be one of several tables");
+                let message = format!("table name \"{name}\" is ambiguous");
                 Err(Error::new(Code::InvalidStatement, message).with_hint("give them aliases"))
             }
             (found, _) => Ok(found),
         }
     }
 
-    /// Whether the planner would take the name of a table outside for a column here.
+    /// Whether the planner would mistake the name of an outer table for a column of this level.
     pub fn has_column_called(&self, table: &str) -> bool {
         let planned = |column: &Column| match &column.expr {
             Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|part| part.value == table),
@@ -155,16 +155,16 @@ fn table_of(column: &Column) -> Option<&Ident> {
     }
 }
 
-/// The error of a name that several columns have, of one table or of several.
+/// Returns the error for a name that several columns have, in one table or in several.
 pub fn ambiguous(name: &str, of_one_table: bool) -> Error {
     let (message, hint) = match of_one_table {
-        true => ("could be one of several", "name the columns apart with AS in the subquery"),
-        false => ("could be of several tables", "write the table's name before it"),
+        true => ("occurs more than once", "give the columns different names with AS in the subquery"),
+        false => ("is ambiguous", "qualify it with the table name"),
     };
     Error::new(Code::InvalidStatement, format!("column \"{name}\" {message}")).with_hint(hint)
 }
 
-/// The error with the nearest of the known names as its hint.
+/// Adds the most similar known name to the error as a hint.
 pub fn with_nearest<'n>(error: Error, name: &str, known: impl IntoIterator<Item = &'n str>) -> Error {
     match nearest(name, known.into_iter().filter(|known| *known != name)) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
@@ -172,12 +172,12 @@ pub fn with_nearest<'n>(error: Error, name: &str, known: impl IntoIterator<Item 
     }
 }
 
-/// The name itself, or one made of it that is not taken.
+/// Returns the name, with a numeric suffix if it is taken.
 pub fn unused(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     unused_from(name, &mut 1, is_taken)
 }
 
-/// An unused name from a number on, which goes up to that of the name: 1 is the name itself.
+/// Returns an unused name, trying suffixes from `number` on and leaving it at the one chosen. 1 means no suffix.
 pub fn unused_from(name: &str, number: &mut usize, is_taken: impl Fn(&str) -> bool) -> String {
     loop {
         let unused = if *number == 1 { name.to_owned() } else { format!("{name}__{number}") };

@@ -1,4 +1,4 @@
-//! One SELECT: its clauses in the order in which they see one another, and then the names of its columns.
+//! Resolves one SELECT: its clauses in the order in which they can reference each other, then the names of its columns.
 
 use crate::engine::resolve::exprs::no_such_row;
 use crate::engine::resolve::from::with_rows;
@@ -51,10 +51,10 @@ impl Resolver<'_> {
         }
         let mut nothing = Some(OrderBy { kind: OrderByKind::Expressions(Vec::new()), interpolate: None });
         let order_by = order_by.unwrap_or(&mut nothing);
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         match order_by.as_mut().map(|order_by| &mut order_by.kind) {
             Some(OrderByKind::Expressions(sorts)) => {
-                places = sorts.iter_mut().map(|sort| self.sort_key(&mut sort.expr)).collect::<Result<_>>()?;
+                positions = sorts.iter_mut().map(|sort| self.sort_key(&mut sort.expr)).collect::<Result<_>>()?;
             }
             _ => *order_by = self.inherited_order(select),
         }
@@ -65,14 +65,14 @@ impl Resolver<'_> {
         let level = self.levels.pop().unwrap_or_default();
         groups::complete(select, sorts, &level, self.is_aggregate)?;
         groups::make_one(select, &level, self.is_aggregate);
-        let outputs = self.named_outputs(select, &level, naming, sorts, &places)?;
+        let outputs = self.named_outputs(select, &level, naming, sorts, &positions)?;
         level.scopes.iter().for_each(|scope| with_rows(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
         select.projection = items.map(|(column, output)| level.item(column.expr.clone(), output)).collect();
         Ok(outputs)
     }
 
-    /// The columns of a select list, with what its wildcards stand for.
+    /// Resolves a select list, expanding its wildcards.
     fn columns(&mut self, items: Vec<SelectItem>) -> Result<Vec<Column>> {
         let mut columns = Vec::with_capacity(items.len());
         for item in items {
@@ -92,7 +92,7 @@ impl Resolver<'_> {
                     let all = self.levels.last().into_iter().flat_map(|level| &level.scopes);
                     let all: Vec<&Column> = all.flat_map(|scope| &scope.columns).collect();
                     if all.is_empty() {
-                        return Err(Error::new(Code::InvalidStatement, "SELECT * wants a FROM"));
+                        return Err(Error::new(Code::InvalidStatement, "SELECT * requires a FROM clause"));
                     }
                     columns.extend(all.into_iter().cloned());
                 }
@@ -115,8 +115,9 @@ impl Resolver<'_> {
         Err(no_such_row(table))
     }
 
-    /// A key of ORDER BY: a name by itself is that of a column of the result before one of a table, a number is a place there,
-    /// and an expression that is one of the result's columns is that one. Gives the place; None for what is computed besides.
+    /// Resolves a key of ORDER BY. An unqualified name is a result column before a table column, a number is a position
+    /// in the result, and an expression equal to a result column is that column. Returns the position; None for a key
+    /// that is computed separately.
     fn sort_key(&mut self, key: &mut Expr) -> Result<Option<usize>> {
         bare(key);
         if let Some(at) = ordinal(key) {
@@ -131,7 +132,7 @@ impl Resolver<'_> {
         Ok(self.levels.last().and_then(|level| level.outputs.iter().position(|output| output.expr == *key)))
     }
 
-    /// The order of a SELECT that has none and reads the rows of one query that has.
+    /// Returns the order that a SELECT without ORDER BY inherits from its only, ordered, derived table.
     fn inherited_order(&self, select: &Select) -> Option<OrderBy> {
         let level = self.levels.last().filter(|level| !level.sorts().is_empty())?;
         let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
@@ -153,20 +154,20 @@ impl Resolver<'_> {
         level: &Level,
         naming: Naming<'_>,
         sorts: &mut [OrderByExpr],
-        places: &[Option<usize>],
+        positions: &[Option<usize>],
     ) -> Result<Vec<Output>> {
-        // The planner adds what is sorted by to the result, where no other column may be called so.
+        // The planner adds sort keys to the result, so no other result column may have their names.
         let mut added = Columns(HashSet::new());
-        let places = || places.iter().copied().chain(std::iter::repeat(None));
-        for (sort, _) in sorts.iter().zip(places()).filter(|(_, place)| place.is_none()) {
+        let positions = || positions.iter().copied().chain(std::iter::repeat(None));
+        for (sort, _) in sorts.iter().zip(positions()).filter(|(_, position)| position.is_none()) {
             if matches!(select.distinct, Some(Distinct::Distinct)) {
-                let message = format!("SELECT DISTINCT is ordered by {}, which is none of its columns", sort.expr);
+                let message = format!("SELECT DISTINCT is ordered by {}, which is not in its select list", sort.expr);
                 return Err(Error::new(Code::InvalidStatement, message));
             }
             walk::read(&sort.expr, &mut added)?;
         }
         let outputs = naming.apply(&level.outputs, level, |name| added.0.contains(name));
-        for (sort, at) in sorts.iter_mut().zip(places()).filter_map(|(sort, place)| Some((sort, place?))) {
+        for (sort, at) in sorts.iter_mut().zip(positions()).filter_map(|(sort, position)| Some((sort, position?))) {
             let expr = &level.outputs[at].expr;
             let is_written = level.passes_on(expr, &outputs[at]) || matches!(select.distinct, Some(Distinct::On(_)));
             sort.expr = match is_written {
@@ -181,7 +182,7 @@ impl Resolver<'_> {
     }
 }
 
-/// The names of the columns that an expression reads.
+/// Collects the names of the columns that an expression reads.
 struct Columns(HashSet<String>);
 
 impl walk::Read for Columns {
@@ -193,14 +194,14 @@ impl walk::Read for Columns {
     }
 }
 
-/// Takes the parentheses around a key away: what is in them means what it does without them.
+/// Removes the parentheses around a key, which do not change its meaning.
 pub fn bare(key: &mut Expr) {
     while let Expr::Nested(inner) = key {
         *key = std::mem::replace(&mut **inner, Expr::Value(Value::Null.into()));
     }
 }
 
-/// Makes an expression of a number: copied into DISTINCT ON or ORDER BY, it would be taken for a position.
+/// Wraps a numeric constant, which would be read as a position if it were copied into DISTINCT ON or ORDER BY.
 fn hide_number(expr: &mut Expr) {
     bare(expr);
     if matches!(expr, Expr::Value(ValueWithSpan { value: Value::Number(..), .. })) {
@@ -208,7 +209,7 @@ fn hide_number(expr: &mut Expr) {
     }
 }
 
-/// Takes the parentheses around a column away.
+/// Removes the parentheses around a column.
 fn bare_column(expr: &mut Expr) {
     let mut inner = &*expr;
     while let Expr::Nested(nested) = inner {
@@ -219,7 +220,7 @@ fn bare_column(expr: &mut Expr) {
     }
 }
 
-/// The place in the select list, from 0, that a number by itself means; that of 0 is past all others.
+/// Returns the zero-based position in the select list that a plain number means. The number 0 gives `usize::MAX`.
 pub fn ordinal(key: &Expr) -> Option<usize> {
     let Expr::Value(ValueWithSpan { value: Value::Number(digits, _), .. }) = key else { return None };
     digits.to_string().parse::<usize>().ok().map(|number| number.checked_sub(1).unwrap_or(usize::MAX))

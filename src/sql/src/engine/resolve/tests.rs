@@ -1,4 +1,4 @@
-//! Queries as they are written and as the planner sees them.
+//! Tests of name resolution: queries as written, and as the planner gets them.
 
 use crate::cluster::Cluster;
 use crate::engine::tests::parse;
@@ -24,13 +24,19 @@ fn names_are_written_in_full() {
     for (written, planned) in [
         ("SELECT id, N AS x FROM a", "SELECT a.id, a.n AS x FROM a"),
         ("SELECT * FROM a JOIN b USING (id)", "SELECT a.id, a.n, a.m, b.a FROM a JOIN b ON a.id = b.id"),
-        ("SELECT id FROM a FULL JOIN b USING (id)", "SELECT coalesce(a.id, b.id) AS id FROM a FULL JOIN b ON a.id = b.id"),
+        (
+            "SELECT id FROM a FULL JOIN b USING (id)",
+            "SELECT coalesce(a.id, b.id) AS id FROM a FULL JOIN b ON a.id = b.id",
+        ),
         ("SELECT id FROM a NATURAL RIGHT JOIN b", "SELECT b.id FROM a RIGHT JOIN b ON a.id = b.id"),
         ("SELECT n, n FROM a", "SELECT a.n, a.n AS n__2 FROM a"),
         ("SELECT x FROM a AS t (k, x)", "SELECT t.n AS x FROM a AS t"),
         ("SELECT n + 1 AS n FROM a ORDER BY n", "SELECT a.n + 1 AS n FROM a ORDER BY n"),
         ("SELECT n + 1 AS n FROM a ORDER BY -n", "SELECT a.n + 1 AS n__2 FROM a ORDER BY -a.n"),
-        ("SELECT n % 2, count(*) FROM a GROUP BY 1", "SELECT a.n % 2 AS ?column?, count(*) AS count FROM a GROUP BY a.n % 2"),
+        (
+            "SELECT n % 2, count(*) FROM a GROUP BY 1",
+            "SELECT a.n % 2 AS ?column?, count(*) AS count FROM a GROUP BY a.n % 2",
+        ),
         ("SELECT n, count(m) FROM a GROUP BY id", "SELECT a.n, count(a.m) AS count FROM a GROUP BY a.id, a.n"),
         ("SELECT id FROM b WHERE b.* IS NULL", "SELECT b.id FROM b WHERE (b.id, b.a) IS NULL"),
         ("SELECT 1 FROM a UNION SELECT n FROM a", "SELECT 1 AS ?column? FROM a UNION SELECT a.n AS __1_n FROM a"),
@@ -52,7 +58,7 @@ fn names_are_written_in_full() {
 }
 
 #[test]
-fn what_is_resolved_means_the_same_once_more() {
+fn resolving_twice_changes_nothing() {
     for written in [
         "SELECT * FROM a x JOIN a y USING (id) LEFT JOIN b USING (id) ORDER BY id",
         "SELECT n, n, count(*) FROM a GROUP BY 1, 2",
@@ -65,7 +71,7 @@ fn what_is_resolved_means_the_same_once_more() {
 }
 
 #[test]
-fn ambiguous_names_are_refused_whatever_is_around() {
+fn ambiguous_names_are_rejected_in_any_context() {
     for text in [
         "SELECT id FROM a, b",
         "SELECT id FROM a WHERE id IN (SELECT id FROM a x, b y)",
@@ -73,6 +79,6 @@ fn ambiguous_names_are_refused_whatever_is_around() {
         "SELECT 1 FROM (a JOIN b ON a.id = b.id) JOIN a c USING (id)",
     ] {
         let error = resolved(text).unwrap_err();
-        assert_eq!(error.message, "column \"id\" could be of several tables", "{text}");
+        assert_eq!(error.message, "column \"id\" is ambiguous", "{text}");
     }
 }

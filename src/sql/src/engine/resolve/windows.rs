@@ -1,7 +1,7 @@
 //! Named windows. Each call gets the whole definition of its window, and the WINDOW clause is dropped.
 //!
-//! The planner looks names up in the select list only, also in its subqueries, which have windows of their own. And it
-//! ignores the name in `OVER (w ORDER BY a)`.
+//! The planner resolves window names only in the select list, and also applies them to subqueries there, which have
+//! their own windows. It also ignores the name in `OVER (w ORDER BY a)`.
 
 use crate::engine::resolve::Resolver;
 use crate::engine::rewrite::Copies;
@@ -30,7 +30,7 @@ impl Resolver<'_> {
         if let Some(OrderBy { kind: OrderByKind::Expressions(sorts), .. }) = order_by {
             sorts.iter_mut().try_for_each(|sort| walk::change(&mut sort.expr, &mut windows))?;
         }
-        // A wrong name is an error in a window that is not used, too.
+        // An unknown name is an error even in an unused window.
         self.exprs(&mut definitions)
     }
 }
@@ -38,7 +38,7 @@ impl Resolver<'_> {
 struct Windows<'a> {
     defined: HashMap<String, WindowSpec>,
     copies: &'a mut Copies,
-    /// Subqueries around the place.
+    /// The current depth in subqueries.
     depth: usize,
 }
 
@@ -72,11 +72,11 @@ impl Windows<'_> {
         let Some(name) = spec.window_name.take() else { return Ok(()) };
         let base = self.copy_of(&name)?;
         if !spec.partition_by.is_empty() {
-            let error = invalid(&name, "can not be given another PARTITION BY");
+            let error = invalid(&name, "cannot be given another PARTITION BY");
             return Err(error.with_hint("write PARTITION BY in its definition"));
         }
         if !spec.order_by.is_empty() && !base.order_by.is_empty() {
-            return Err(invalid(&name, "has an ORDER BY already").with_hint("leave one of them out"));
+            return Err(invalid(&name, "already has an ORDER BY").with_hint("leave one of them out"));
         }
         if base.window_frame.is_some() {
             let error = invalid(&name, "has a frame, so no other window can be based on it");
@@ -99,7 +99,7 @@ impl walk::Change for Windows<'_> {
         Ok(())
     }
 
-    // On leaving, so that a definition that names itself is not expanded without end.
+    // Expand on leaving, so that a self-referencing definition does not expand forever.
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let (Expr::Function(Function { over: Some(over), .. }), 0) = (expr, self.depth) else { return Ok(()) };
         match over {

@@ -1,4 +1,4 @@
-//! What WITH defines, and where it can be seen.
+//! Resolves WITH: the CTEs that it defines and where they are visible.
 
 use crate::engine::plan::once;
 use crate::engine::resolve::Resolver;
@@ -12,23 +12,23 @@ use model::{Code, Error, Result};
 use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, TableAlias, With};
 use std::cell::Cell;
 
-/// A name that a WITH gives to a query.
+/// A common table expression.
 #[derive(Debug)]
 pub struct Defined {
     pub name: String,
-    /// The planner's name of the query: it refuses one that is defined around the query too. The name of a query that
-    /// is to run once for all its readers says so.
+    /// The planner's name of the CTE. It is unique, since the planner rejects a name that an enclosing query also
+    /// defines. A prefix marks a CTE that must run only once.
     pub planned: String,
     /// Pairs of the user's name and the planner's.
     pub columns: Vec<(String, String)>,
     pub sorts: Vec<Sort>,
-    /// Whether it is defined behind the place that is being resolved.
+    /// Whether it is defined after the point that is being resolved.
     is_later: bool,
     is_read: Cell<bool>,
 }
 
 impl Resolver<'_> {
-    /// Defines what a WITH does, for all that follows; the caller removes the definitions again.
+    /// Defines the CTEs of a WITH for everything that follows. The caller removes them again.
     pub fn with(&mut self, with: &mut With) -> Result<()> {
         let first = self.defined.len();
         for cte in &with.cte_tables {
@@ -66,7 +66,7 @@ impl Resolver<'_> {
             let at = first + at;
             let columns = match with.recursive {
                 true => self.recursive(cte, at)?,
-                // Nothing but what is before it can be seen from there.
+                // Only earlier CTEs are visible from this one.
                 false => {
                     let later = self.defined.split_off(at);
                     let outputs = self.subquery(&mut cte.query, Naming::Own)?;
@@ -77,13 +77,14 @@ impl Resolver<'_> {
             let defined = &mut self.defined[at];
             (defined.columns, defined.is_later) = (columns, false);
             defined.sorts = sorts_of(&mut cte.query);
-            // Written out, `explicit` puts an AS before the name, where WITH has none.
+            // When printed, `explicit` puts AS before the name, which WITH does not allow.
             cte.alias = TableAlias { explicit: false, ..alias(&defined.planned) };
         }
         Ok(())
     }
 
-    /// The columns of a query that can see itself, by its place among what is defined, from its second term on.
+    /// Resolves the CTE at index `at` of a WITH RECURSIVE and returns its columns. It is visible from its second term
+    /// on.
     fn recursive(&mut self, cte: &mut Cte, at: usize) -> Result<Vec<(String, String)>> {
         let Query { with, body, order_by, limit_clause, fetch, .. } = &mut *cte.query;
         let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &mut **body else {
@@ -106,10 +107,10 @@ impl Resolver<'_> {
         match (self.defined[at].is_read.get(), has_more) {
             (true, true) => {
                 let message = "WITH, ORDER BY and LIMIT of a recursive query are not supported";
-                return Err(Error::new(Code::Unsupported, message).with_hint("write them where the query is read"));
+                return Err(Error::new(Code::Unsupported, message).with_hint("write them in the query that reads it"));
             }
             (true, false) => {}
-            // The planner looks at nothing but the terms of a UNION here.
+            // The planner would ignore everything but the terms of the UNION, so wrap the query.
             (false, _) => {
                 let whole = std::mem::replace(&mut *cte.query, query(SetExpr::Values(no_values())));
                 *cte.query.body = SetExpr::Query(Box::new(whole));
@@ -118,13 +119,13 @@ impl Resolver<'_> {
         Ok(std::mem::take(&mut self.defined[at].columns))
     }
 
-    /// The query that a WITH gives this name.
+    /// Returns the visible CTE with this name.
     ///
-    /// Errors: `Unsupported` for what is defined further on.
+    /// Errors: `Unsupported` for a CTE that is defined later.
     pub fn defined(&self, name: &str) -> Result<Option<&Defined>> {
         match self.defined.iter().rev().find(|defined| defined.name == name) {
             Some(defined) if defined.is_later => {
-                let message = format!("\"{name}\" of WITH RECURSIVE is read before its definition: not supported");
+                let message = format!("\"{name}\" of WITH RECURSIVE cannot be referenced before its definition");
                 Err(Error::new(Code::Unsupported, message).with_hint("define it first"))
             }
             found => {

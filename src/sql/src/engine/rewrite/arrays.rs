@@ -1,20 +1,20 @@
-//! `ARRAY[a, b]` as a call of `make_array`: DataFusion plans the elements of the former without the outer queries and
-//! the WITH queries that they can see.
+//! Rewrites `ARRAY[a, b]` as a call of `make_array`. DataFusion plans the elements of `ARRAY[...]` without the outer
+//! queries and CTEs that they may reference.
 
 use crate::engine::rewrite::call;
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{Expr, Query};
 
-/// Rewrites the arrays that read a column or a query. It comes last, since other rewrites look for `ARRAY[...]`.
+/// Rewrites the arrays that contain a column or a subquery. It runs last, since other rewrites look for `ARRAY[...]`.
 pub fn as_calls(query: &mut Query) -> Result<()> {
     walk::change(query, &mut Arrays { names: 0, before: Vec::new() })
 }
 
 struct Arrays {
-    /// The number of columns and queries so far.
+    /// The number of columns and subqueries seen so far.
     names: usize,
-    /// That number at the start of each array around the place.
+    /// That number at the start of each enclosing array.
     before: Vec<usize>,
 }
 

@@ -1,11 +1,11 @@
-//! Calls of functions that the engine has under other names, or that are made of others.
+//! Rewrites calls of functions that DataFusion has under other names, or that are composed of other functions.
 //!
 //! | as written                                   | as planned                                          |
 //! |----------------------------------------------|-----------------------------------------------------|
 //! | `every(a)`, `variance(a)`                    | `bool_and(a)`, `var_samp(a)`                        |
-//! | `string_agg(a, ',') OVER (w)`                | `string_agg_over`, which counts what it makes       |
-//! | CURRENT_TIMESTAMP and its kin                | the time at which the statement is planned          |
-//! | `to_date(a, 'DD.MM.YYYY')`                   | `date_by_template`; the engine's has strftime's `%` |
+//! | `string_agg(a, ',') OVER (w)`                | `string_agg_over`, which tracks its memory           |
+//! | CURRENT_TIMESTAMP and similar                 | the time at which the statement is planned          |
+//! | `to_date(a, 'DD.MM.YYYY')`                   | `date_by_template`; DataFusion's has strftime's `%` |
 //! | `generate_series(1, 3)`, `regexp_matches(a, p)` in SELECT | `unnest` of an array                   |
 //! | `mode() WITHIN GROUP (ORDER BY a)`, `percentile_disc` | a function of `array_agg(a ORDER BY a)`    |
 //! | `json_agg(a)`, `json_object_agg(a, b)`       | the same of the values as JSON                      |
@@ -23,7 +23,7 @@ use sqlparser::ast::{
     FunctionArguments, Ident, ObjectNamePart, OrderByExpr, WindowType,
 };
 
-/// Functions that the engine has under another name.
+/// Functions that DataFusion has under another name.
 const RENAMED: [(&str, &str); 8] = [
     ("convert_to", bytes::CONVERT_TO),
     ("every", "bool_and"),
@@ -35,7 +35,7 @@ const RENAMED: [(&str, &str); 8] = [
     ("array_replace", "array_replace_all"),
 ];
 
-/// Aggregates that the engine has under other names, or not as such.
+/// Aggregates that are rewritten here, because DataFusion lacks them or has them under other names.
 const AGGREGATES: [&str; 9] = [
     "every",
     "list_agg",
@@ -48,7 +48,7 @@ const AGGREGATES: [&str; 9] = [
     "jsonb_object_agg",
 ];
 
-/// Functions of the time that can be given the number of digits after the seconds.
+/// Time functions that accept the number of fractional second digits.
 const TAKE_DIGITS: [&str; 4] = ["current_timestamp", "localtimestamp", "current_time", "localtime"];
 
 pub fn is_aggregate_by_spelling(name: &str) -> bool {
@@ -56,7 +56,7 @@ pub fn is_aggregate_by_spelling(name: &str) -> bool {
 }
 
 impl Speller {
-    /// A call rewritten for the planner; None where it needs none, or another name only.
+    /// Rewrites a call for the planner. Returns None if the call stays, possibly renamed in place.
     ///
     /// Errors: `InvalidStatement` for clauses that the function does not take.
     pub fn function_renamed(&self, function: &mut Function) -> Result<Option<Expr>> {
@@ -119,7 +119,7 @@ impl Speller {
     }
 }
 
-/// The time that the clocks show, the same wherever the statement asks.
+/// Returns the value of a current-time function as a literal, so that it is the same throughout the statement.
 fn moment(name: &str, now_us: i64) -> Option<Expr> {
     let ty = match name {
         "localtime" | "current_time" => {
@@ -135,9 +135,9 @@ fn moment(name: &str, now_us: i64) -> Option<Expr> {
     Some(literal::expression(&value))
 }
 
-/// The statement's time, rounded as `CURRENT_TIMESTAMP(digits)` asks.
+/// Rounds the statement's time to the precision of `CURRENT_TIMESTAMP(digits)`.
 ///
-/// Errors: `InvalidStatement` for arguments that are no number of digits.
+/// Errors: `InvalidStatement` if the argument is not a number of digits.
 fn rounded(now_us: i64, name: &str, args: &[Expr]) -> Result<i64> {
     if args.is_empty() || !TAKE_DIGITS.contains(&name) {
         return Ok(now_us);
@@ -153,7 +153,7 @@ fn no_arguments(name: &str) -> Error {
     Error::new(Code::WrongType, format!("function \"{name}\" takes no arguments"))
 }
 
-/// The function under its name in the engine, which is another one over windows.
+/// Renames a function. Some aggregates have a separate implementation for windows.
 fn rename(function: &mut Function, name: &str) {
     let over = function.over.as_ref().and_then(|_| name_over(name));
     if let [ObjectNamePart::Identifier(ident)] = &mut function.name.0[..] {
@@ -161,7 +161,7 @@ fn rename(function: &mut Function, name: &str) {
     }
 }
 
-/// Has `lag(value, n, default)` give a type that a default with a fraction fits: as values of one CASE.
+/// Makes `lag(value, n, default)` return a type that holds a fractional default, by putting both in one CASE.
 fn agree(function: &mut Function) {
     let [value, away, default] = &arguments(function)[..] else { return };
     if !matches!(literal::constant(default), Some(Ok(model::Value::Decimal(_)))) {
@@ -180,7 +180,7 @@ fn agree(function: &mut Function) {
     }
 }
 
-/// The arguments that have no name; none where one is no expression.
+/// Returns the positional arguments; an empty list if any argument is not a plain expression.
 fn arguments(function: &Function) -> Vec<Expr> {
     let FunctionArguments::List(list) = &function.args else { return Vec::new() };
     let plain = |arg: &FunctionArg| match arg {
@@ -190,12 +190,12 @@ fn arguments(function: &Function) -> Vec<Expr> {
     list.args.iter().map(plain).collect::<Option<_>>().unwrap_or_default()
 }
 
-/// Whether a pattern is one of `strftime`, which PostgreSQL does not know.
+/// Whether a pattern is in `strftime` format, which PostgreSQL does not support.
 fn is_strftime(pattern: &Expr) -> bool {
     matches!(literal::constant(pattern), Some(Ok(model::Value::Text(text))) if text.contains('%'))
 }
 
-/// `array_agg(value)` with the clauses of another aggregate.
+/// Builds `array_agg(value)` with the clauses of another aggregate.
 fn array_agg(function: &Function, value: Expr) -> Expr {
     let mut all = function.clone();
     if let FunctionArguments::List(list) = &mut all.args {
@@ -205,7 +205,7 @@ fn array_agg(function: &Function, value: Expr) -> Expr {
     Expr::Function(all)
 }
 
-/// The values of `WITHIN GROUP (ORDER BY value)` as a list in that order.
+/// Builds an aggregate that collects the values of `WITHIN GROUP (ORDER BY value)` in that order.
 fn in_group(function: &Function) -> Result<Expr> {
     let [OrderByExpr { expr, .. }] = &function.within_group[..] else {
         let message = format!("{} takes WITHIN GROUP (ORDER BY value)", function.name);

@@ -1,17 +1,18 @@
-//! ROLLUP and CUBE of lists, and those within GROUPING SETS, as the sets that they stand for.
+//! Expands ROLLUP and CUBE into GROUPING SETS if they contain lists, as in `ROLLUP ((a, b), c)`, or are nested in
+//! GROUPING SETS.
 
 use model::{Code, Error, Result};
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use std::collections::HashSet;
 
-/// How many sets one GROUP BY may have.
+/// The maximum number of grouping sets in one GROUP BY.
 const SETS_MAX: usize = 4_096;
-/// How many expressions all sets may have together.
+/// The maximum total number of expressions in all sets.
 const ITEMS_MAX: usize = 50_000;
 
 type Sets = Vec<Vec<Expr>>;
 
-/// Whether the planner can not read the expression.
+/// Whether the planner cannot handle this grouping expression.
 pub fn is_composed(expr: &Expr) -> bool {
     match expr {
         Expr::Rollup(lists) | Expr::Cube(lists) => {
@@ -49,14 +50,14 @@ pub fn as_sets(expr: &mut Expr) -> Result<()> {
     Ok(())
 }
 
-/// A set in which each expression stands once.
+/// Removes repeated expressions from a set.
 fn once_each(mut set: Vec<Expr>) -> Vec<Expr> {
     let mut seen = HashSet::new();
     set.retain(|item| seen.insert(item.clone()));
     set
 }
 
-/// What may still be made.
+/// The remaining number of sets and expressions that may be generated.
 struct Left {
     sets: usize,
     items: usize,
@@ -88,7 +89,7 @@ enum Kind {
     Cube,
 }
 
-/// A ROLLUP or CUBE among sets, which the parser takes for a function.
+/// Recognises a ROLLUP or CUBE inside GROUPING SETS, which the parser reads as a function call.
 fn within(expr: &Expr) -> Option<(Kind, Sets)> {
     let Expr::Function(function) = expr else { return None };
     let kind = match function.name.to_string().to_lowercase().as_str() {
@@ -113,14 +114,14 @@ fn flat(list: Vec<Expr>) -> Vec<Expr> {
     }
 }
 
-/// The lists together, then without the last one, and so on.
+/// Returns the sets of a ROLLUP: all lists, then all but the last, and so on.
 fn rollup(lists: &[Vec<Expr>], left: &mut Left) -> Result<Sets> {
     let items = lists.iter().rev().enumerate().map(|(times, list)| (times + 1).saturating_mul(list.len()));
     left.take(lists.len() + 1, items.fold(0, usize::saturating_add))?;
     Ok((0..=lists.len()).rev().map(|count| lists[..count].concat()).collect())
 }
 
-/// All choices of lists.
+/// Returns the sets of a CUBE: every subset of the lists.
 fn cube(lists: &[Vec<Expr>], left: &mut Left) -> Result<Sets> {
     let choices = u32::try_from(lists.len()).ok().and_then(|count| 1_usize.checked_shl(count)).unwrap_or(usize::MAX);
     let items: usize = lists.iter().map(Vec::len).sum();

@@ -1,4 +1,4 @@
-//! Interval literals, as texts that the planner reads as they are meant.
+//! Normalizes interval literals to a form that the planner reads correctly.
 
 use crate::engine::functions::intervals::{Unit, parse};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
@@ -7,12 +7,12 @@ use model::{Code, Error, Result};
 use sqlparser::ast::{DateTimeField as F, Expr, Interval, Value};
 
 const NANOS_PER_MICRO: i64 = 1_000;
-/// Digits behind the point of a second.
+/// The number of fractional digits of a second.
 const MICRO_DIGITS: u32 = 6;
 
 /// `INTERVAL '1-2' YEAR TO MONTH` becomes `INTERVAL '14 months 0 days 0.000000 seconds'`, and so on.
 ///
-/// Errors: `WrongType` for a text that is none.
+/// Errors: `WrongType` for a string that is not an interval.
 pub fn respell(interval: &mut Interval) -> Result<()> {
     let Expr::Value(value) = &mut *interval.value else { return Ok(()) };
     let Value::SingleQuotedString(text) = &mut value.value else { return Ok(()) };
@@ -24,54 +24,55 @@ pub fn respell(interval: &mut Interval) -> Result<()> {
             Error::new(Code::WrongType, message).with_hint("write the unit in the text: INTERVAL '3 months'")
         })?,
     };
-    // Of minutes and seconds, where PostgreSQL reads hours and minutes.
+    // With MINUTE TO SECOND, `10:20` is minutes and seconds; otherwise it is hours and minutes.
     let is_minutes = matches!((&interval.leading_field, &interval.last_field), (Some(F::Minute), Some(F::Second)));
     if is_minutes && let (Some(colon), 1) = (text.find(':'), text.matches(':').count()) {
-        // In front of its digits, behind a number of days.
+        // Insert the hours before the minutes, after any number of days.
         let digits = text[..colon].rfind(|c: char| !c.is_ascii_digit()).map_or(0, |before| before + 1);
         text.insert_str(digits, "00:");
     }
-    let mut by = parse(text, unit)?;
-    // `SECOND (2)` has them instead of the digits before the point.
+    let mut value = parse(text, unit)?;
+    // For `SECOND (2)`, the parser stores the fractional digits as the leading precision.
     let digits = match interval.leading_field {
         Some(F::Second) => interval.leading_precision.take(),
         _ => interval.fractional_seconds_precision.take(),
     };
     if let Some(digits) = digits.and_then(|digits| u32::try_from(digits).ok()).filter(|digits| *digits < MICRO_DIGITS) {
-        by.nanoseconds = rounded(by.nanoseconds, NANOS_PER_MICRO * 10_i64.pow(MICRO_DIGITS - digits));
+        value.nanoseconds = rounded(value.nanoseconds, NANOS_PER_MICRO * 10_i64.pow(MICRO_DIGITS - digits));
     }
     if last.is_some() {
-        by = cut(by, unit);
+        value = cut(value, unit);
     }
-    *text = spelled(by);
+    *text = spelled(value);
     (interval.leading_field, interval.last_field) = (None, None);
     Ok(())
 }
 
-/// The nearest multiple of a unit, halves away from zero.
+/// Rounds to the nearest multiple of a unit, halves away from zero.
 fn rounded(value: i64, unit: i64) -> i64 {
     let half = value.signum() * (unit / 2);
     value.saturating_add(half) / unit * unit
 }
 
-/// Without what is smaller than the last field that was asked for.
-fn cut(by: IntervalMonthDayNano, unit: Unit) -> IntervalMonthDayNano {
-    let nanos_of = |seconds: i64| by.nanoseconds - by.nanoseconds % (seconds * MICROS_PER_SECOND * NANOS_PER_MICRO);
+/// Drops the parts that are smaller than the literal's last field.
+fn cut(value: IntervalMonthDayNano, unit: Unit) -> IntervalMonthDayNano {
+    let nanos_of =
+        |seconds: i64| value.nanoseconds - value.nanoseconds % (seconds * MICROS_PER_SECOND * NANOS_PER_MICRO);
     match unit {
-        Unit::Year => IntervalMonthDayNano::new(by.months - by.months % 12, 0, 0),
-        Unit::Month => IntervalMonthDayNano::new(by.months, 0, 0),
-        Unit::Day => IntervalMonthDayNano::new(by.months, by.days, 0),
-        Unit::Hour => IntervalMonthDayNano::new(by.months, by.days, nanos_of(3_600)),
-        Unit::Minute => IntervalMonthDayNano::new(by.months, by.days, nanos_of(60)),
-        _ => by,
+        Unit::Year => IntervalMonthDayNano::new(value.months - value.months % 12, 0, 0),
+        Unit::Month => IntervalMonthDayNano::new(value.months, 0, 0),
+        Unit::Day => IntervalMonthDayNano::new(value.months, value.days, 0),
+        Unit::Hour => IntervalMonthDayNano::new(value.months, value.days, nanos_of(3_600)),
+        Unit::Minute => IntervalMonthDayNano::new(value.months, value.days, nanos_of(60)),
+        _ => value,
     }
 }
 
-fn spelled(by: IntervalMonthDayNano) -> String {
-    let micros = by.nanoseconds / NANOS_PER_MICRO;
+fn spelled(value: IntervalMonthDayNano) -> String {
+    let micros = value.nanoseconds / NANOS_PER_MICRO;
     let (sign, whole) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
     let second = MICROS_PER_SECOND.unsigned_abs();
-    format!("{} months {} days {sign}{}.{:06} seconds", by.months, by.days, whole / second, whole % second)
+    format!("{} months {} days {sign}{}.{:06} seconds", value.months, value.days, whole / second, whole % second)
 }
 
 #[cfg(test)]
@@ -101,6 +102,6 @@ mod tests {
         ] {
             assert_eq!(respelled(text), format!("INTERVAL '{spelled}'"));
         }
-        assert_eq!(respelled("INTERVAL '1:62'"), "\"1:62\" is no interval");
+        assert_eq!(respelled("INTERVAL '1:62'"), "\"1:62\" is not a valid interval");
     }
 }

@@ -1,9 +1,9 @@
-//! `FROM b, LATERAL (...) AS c JOIN d ON ...` as one chain of joins: the planner gives a LATERAL the columns of what stands before
-//! it in its own chain only, once it is joined with more.
+//! Rewrites `FROM b, LATERAL (...) AS c JOIN d ON ...` as one chain of joins. When a LATERAL is joined with further
+//! tables, the planner shows it only the columns of earlier tables in its own chain.
 
 use sqlparser::ast::{Join, JoinConstraint, JoinOperator, TableFactor, TableWithJoins};
 
-/// Makes one chain of a FROM clause with such a part, where that means the same.
+/// Merges such a FROM clause into one chain, if that keeps its meaning.
 pub fn chained(from: &mut Vec<TableWithJoins>) {
     let Some(last) = from.iter().rposition(|part| is_lateral(&part.relation) && !part.joins.is_empty()) else { return };
     if last == 0 || !from[1..=last].iter().all(|part| part.joins.iter().all(keeps_left)) {
@@ -21,7 +21,7 @@ fn is_lateral(relation: &TableFactor) -> bool {
     matches!(relation, TableFactor::Derived { lateral: true, .. })
 }
 
-/// Whether a join gives the same behind more tables: it keeps rows of its left side only, and its condition names columns.
+/// Whether a join is unaffected by more tables on its left: it preserves only left rows, and has an explicit condition.
 fn keeps_left(join: &Join) -> bool {
     match &join.join_operator {
         JoinOperator::Join(constraint)

@@ -1,16 +1,16 @@
-//! Rewrites: SQL that the engine's planner does not take becomes SQL that it does.
+//! Rewrites SQL that DataFusion's planner does not accept into equivalent SQL that it does.
 //!
-//! The syntax tree is changed in place, before planning and without types: what needs types is `plan::meaning`'s. Its names have
-//! been resolved. Calls of functions are in `calls`.
+//! The syntax tree is changed in place, after name resolution and before planning. Types are not known yet; rewrites
+//! that need them are in `plan::semantics`. Function calls are rewritten in `calls`.
 //!
 //! | as written                                   | as planned                                   |
 //! |----------------------------------------------|----------------------------------------------|
 //! | `FETCH FIRST n ROWS ONLY`                    | `LIMIT n`                                    |
 //! | `a LIKE p ESCAPE e`                          | `a LIKE like_pattern(p, e)`                  |
 //! | `(a, b) = (c, d)`, `<`, IN a list of rows    | comparisons joined by AND and OR             |
-//! | `(a, b) IN (subquery)`, with ANY, ALL        | EXISTS, as CASE where NULL can come of it    |
+//! | `(a, b) IN (subquery)`, with ANY, ALL        | EXISTS, in a CASE that can also give NULL     |
 //! | `(a, b) = (subquery)`                        | a subquery that compares them                |
-//! | `(a, b) IS NULL`, `IS NOT NULL`              | of each of them                              |
+//! | `(a, b) IS NULL`, `IS NOT NULL`              | the same test of each value                   |
 //! | `a < ANY (ARRAY[b, c])`, `a LIKE ANY (...)`  | `a < b OR a < c`                             |
 //! | `ROLLUP ((a, b), c)`, `GROUPING SETS (CUBE (a, b))` | GROUPING SETS of columns              |
 //! | `CAST(a AS type)`, `(a - b)`                 | `as_written(CAST(a AS type), 'type')`, `as_written((a - b), '()')` |
@@ -18,7 +18,7 @@
 //! | `FROM b, LATERAL (...) AS c JOIN d ON ...`    | `FROM b CROSS JOIN LATERAL (...) AS c JOIN d ON ...` |
 //! | `ARRAY[a, b]`                                | `make_array(a, b)`                           |
 //! | `a COLLATE "C"`                              | `a`                                          |
-//! | `1e3`, `U&'\0061'`                           | an exact decimal, a plain text               |
+//! | `1e3`, `U&'\0061'`                           | an exact decimal, a plain string              |
 
 mod arrays;
 mod calls;
@@ -44,7 +44,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Rewrites a query in place.
 ///
-/// Errors: `Unsupported` for what can not be rewritten, `InvalidStatement` for rows of different lengths.
+/// Errors: `Unsupported` for SQL that cannot be rewritten, `InvalidStatement` for rows of different lengths.
 pub fn respell(query: &mut Query) -> Result<()> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
@@ -53,7 +53,7 @@ pub fn respell(query: &mut Query) -> Result<()> {
 }
 
 struct Speller {
-    /// Names that were given away.
+    /// The number of names generated so far.
     names: usize,
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
@@ -78,10 +78,10 @@ impl walk::Change for Speller {
         if let ast::GroupByExpr::Expressions(groups, _) = &mut select.group_by {
             let is_grouped = !groups.is_empty();
             // `(a, b)` are two keys, and `()` is none.
-            let apart = |group| if let Expr::Tuple(items) = group { items } else { vec![group] };
-            *groups = std::mem::take(groups).into_iter().flat_map(apart).collect();
+            let flatten = |group| if let Expr::Tuple(items) = group { items } else { vec![group] };
+            *groups = std::mem::take(groups).into_iter().flat_map(flatten).collect();
             if is_grouped && groups.is_empty() {
-                // All rows are one group, also without an aggregate in the list.
+                // All rows form one group, even without an aggregate in the select list.
                 let any = binary(call("count", vec![one()]), BinaryOperator::GtEq, zero());
                 select.having = Some(match select.having.take() {
                     Some(having) => binary(Expr::Nested(Box::new(having)), BinaryOperator::And, any),
@@ -187,7 +187,7 @@ impl Speller {
                 let collation = collation.to_string();
                 if !BY_BYTES.contains(&collation.trim_matches('"').to_lowercase().as_str()) {
                     let error = Error::new(Code::Unsupported, format!("collation {collation} is not supported"));
-                    return Err(error.with_hint("texts order by their bytes: collation \"C\""));
+                    return Err(error.with_hint("strings are ordered by their bytes, as in collation \"C\""));
                 }
                 Some(inner.as_ref().clone())
             }
@@ -196,7 +196,7 @@ impl Speller {
                 None
             }
             Expr::GroupingSets(sets) if sets.len() > 1 && sets.iter().all(Vec::is_empty) => {
-                let message = "GROUPING SETS of nothing but () are not supported";
+                let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
             Expr::Function(function) => self.function_renamed(function)?,
@@ -211,8 +211,8 @@ impl Speller {
 }
 
 impl Speller {
-    /// A CAST under a name of its own: the planner names it like its value. A literal stays bare for the first type that
-    /// it is cast to, so that the planner sees a constant where it wants one.
+    /// Gives a CAST a distinct name, since the planner names it after its operand. A literal is not wrapped for the
+    /// first type that it is cast to, so that the planner sees a constant where it requires one.
     fn cast_named(&mut self, cast: &Expr) -> Option<Expr> {
         let (literal, ty) = match cast {
             Expr::Cast { expr, data_type, .. } => match &**expr {
@@ -227,17 +227,17 @@ impl Speller {
     }
 }
 
-/// Whether the parser reads the operator but the engine does not compute it.
+/// Whether the parser accepts the operator but DataFusion does not implement it.
 fn is_unknown(op: &BinaryOperator) -> bool {
     use BinaryOperator as O;
     matches!(op, O::AtAt | O::AtQuestion | O::HashMinus | O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
 }
 
-/// Digits of a decimal: the engine knows longer ones too, and results do not.
+/// The maximum digits of a decimal. DataFusion supports longer ones, but results cannot hold them.
 const EXACT_DIGITS_MAX: usize = 38;
 
 impl Speller {
-    /// `a LIKE ANY (ARRAY[p, q])` is like one of them, `a LIKE ALL (...)` like all: the parser knows ALL as a function.
+    /// Expands `a LIKE ANY (ARRAY[p, q])` with OR, and `a LIKE ALL (...)` with AND. The parser reads ALL as a function.
     fn like_several(&mut self, expr: &Expr) -> Result<Option<Expr>> {
         let (Expr::Like { any, expr: value, pattern, .. } | Expr::ILike { any, expr: value, pattern, .. }) = expr
         else {
@@ -248,7 +248,7 @@ impl Speller {
             return Ok(None);
         }
         let Some(patterns) = listed(all.unwrap_or(pattern)) else {
-            let message = "LIKE ANY and LIKE ALL of anything but ARRAY[pattern, ...] are not supported";
+            let message = "LIKE ANY and LIKE ALL are supported only with ARRAY[pattern, ...]";
             return Err(Error::new(Code::Unsupported, message));
         };
         self.copies.take(&**value, patterns.len())?;
@@ -267,7 +267,7 @@ impl Speller {
     }
 }
 
-/// The argument of `ALL (...)`.
+/// Returns the argument of `ALL (...)`.
 fn all_of(expr: &Expr) -> Option<&Expr> {
     let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
     match &list.args[..] {
@@ -276,16 +276,16 @@ fn all_of(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-/// Names of the order that texts have.
+/// The collations that order strings by their bytes.
 const BY_BYTES: [&str; 4] = ["c", "posix", "ucs_basic", "default"];
 
-/// Whether `a - (b - c)` is another value than `a - b - c`, which the planner has the same name for.
+/// Whether parentheses around the expression can matter. The planner gives `a - (b - c)` and `a - b - c` the same name.
 fn is_arithmetic(expr: &Expr) -> bool {
     use BinaryOperator as O;
     matches!(expr, Expr::BinaryOp { op: O::Plus | O::Minus | O::Multiply | O::Divide | O::Modulo, .. })
 }
 
-/// Whether it is a literal text.
+/// Whether the expression is a string literal.
 fn is_text_literal(expr: &Expr) -> bool {
     matches!(crate::syntax::literal::constant(expr), Some(Ok(model::Value::Text(_))))
 }
@@ -309,7 +309,7 @@ fn negated_if(negated: bool, expr: Expr) -> Expr {
     }
 }
 
-/// The conditions in one chain; `empty` when there are none.
+/// Chains the conditions with `op`; returns `empty` if there are none.
 fn joined(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
     let chain = conditions.map(|condition| Expr::Nested(Box::new(condition)));
     let joined = chain.reduce(|left, right| binary(left, op.clone(), right));
@@ -345,14 +345,14 @@ fn limit_of(fetch: Fetch, limit: Option<LimitClause>) -> Result<LimitClause> {
         Some(LimitClause::LimitOffset { limit: None, offset, limit_by }) => {
             Ok(LimitClause::LimitOffset { limit: limit_count, offset, limit_by })
         }
-        Some(_) => Err(Error::new(Code::InvalidStatement, "LIMIT and FETCH in one query: write one of them")),
+        Some(_) => Err(Error::new(Code::InvalidStatement, "a query cannot have both LIMIT and FETCH")),
     }
 }
 
-/// The alias of a grouped and ordered query within the one that hides its columns.
+/// The alias of a grouped, ordered query inside the wrapper that `hide_groups` adds.
 const GROUPED: &str = "__grouped";
 
-/// Has the columns of a derived table that rows were grouped for be expressions.
+/// Wraps the columns of a grouped derived table, so that the planner infers no dependencies from its keys.
 fn hide_groups(query: &mut Query) {
     let mut is_sorted = query.order_by.is_some();
     let mut body = &mut *query.body;
@@ -374,7 +374,7 @@ fn hide_groups(query: &mut Query) {
     if !is_sorted {
         return select.projection.iter_mut().for_each(hide_column);
     }
-    // ORDER BY reads the columns as they are, so they are hidden in a query around it.
+    // ORDER BY needs the unwrapped columns, so they are wrapped in an enclosing query.
     let outside = |item: &SelectItem| match item {
         SelectItem::ExprWithAlias { alias, .. } => Some(parts::column(GROUPED, &alias.value)),
         SelectItem::UnnamedExpr(Expr::CompoundIdentifier(names)) => Some(parts::column(GROUPED, &names.last()?.value)),
@@ -386,7 +386,7 @@ fn hide_groups(query: &mut Query) {
     *query = parts::select(items, vec![parts::alone(inner)], None);
 }
 
-/// The planner takes `row_number` for a key of its rows, with the effect that `hide_column` describes.
+/// Wraps `row_number`, which the planner takes for a unique key, with the effect that `hide_column` describes.
 fn hide_row_number(expr: &mut Expr) {
     if let Expr::Function(function) = expr
         && let Some(name) = function.name.0.last().and_then(|part| part.as_ident())
@@ -397,8 +397,8 @@ fn hide_row_number(expr: &mut Expr) {
     }
 }
 
-/// An item as a call: the planner takes the keys of a derived table's groups to determine its other columns, and adds these
-/// to the GROUP BY outside. That is wrong for a LATERAL one, and for grouping sets.
+/// Wraps a select item in a call. The planner assumes that the grouping keys of a derived table determine its other
+/// columns, and adds those to an outer GROUP BY. That is wrong for a LATERAL table and for grouping sets.
 fn hide_column(item: &mut SelectItem) {
     let (expr, alias) = match &*item {
         SelectItem::ExprWithAlias { expr, alias } => (expr.clone(), alias.clone()),
@@ -412,7 +412,7 @@ fn hide_column(item: &mut SelectItem) {
     *item = SelectItem::ExprWithAlias { expr: call("as_written", vec![expr, text("()")]), alias };
 }
 
-/// The items of an array that is written down.
+/// Returns the items of an `ARRAY[...]` constructor.
 fn listed(expr: &Expr) -> Option<&[Expr]> {
     match expr {
         Expr::Nested(inner) => listed(inner),
@@ -433,7 +433,7 @@ pub fn text(text: &str) -> Expr {
     Expr::Value(Value::SingleQuotedString(text.to_owned()).into())
 }
 
-/// A number as an expression of its own type, a whole one too.
+/// Returns a number as a literal expression. An integer becomes a decimal.
 fn exact(value: &model::Value) -> Expr {
     match value {
         model::Value::Integer(integer) => {

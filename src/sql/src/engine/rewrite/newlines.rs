@@ -1,4 +1,4 @@
-//! Regular expressions whose `.` is any character: the engine's leaves the end of a line out, PostgreSQL's does not.
+//! Makes `.` in regular expressions match a newline, as in PostgreSQL. In DataFusion it does not.
 
 use crate::engine::rewrite::{binary, text};
 use sqlparser::ast::{
@@ -6,10 +6,10 @@ use sqlparser::ast::{
 };
 
 const ANY: &str = "(?s)";
-/// The engine's own function, whose second argument is a pattern.
+/// The DataFusion function whose second argument is a pattern.
 const FUNCTION: &str = "regexp_like";
 
-/// Has the pattern of an operator or a function say so.
+/// Prefixes the pattern of a regular expression operator or function with `(?s)`.
 pub fn included(expr: &mut Expr) {
     let pattern = match expr {
         Expr::BinaryOp {
@@ -34,7 +34,7 @@ pub fn included(expr: &mut Expr) {
     if let Expr::Value(value) = pattern
         && let Value::SingleQuotedString(written) | Value::EscapedStringLiteral(written) = &mut value.value
     {
-        // Without a point nothing changes, and the engine knows shorter ways for simple patterns.
+        // A pattern without a dot is unaffected, and DataFusion has fast paths for simple patterns.
         if written.contains('.') {
             written.insert_str(0, ANY);
         }

@@ -1,6 +1,6 @@
-//! Row values: `(a, b)` compared with another row, with the rows of a subquery, and with NULL.
+//! Rewrites row values: `(a, b)` compared with another row, with the rows of a subquery, or with NULL.
 //!
-//! What is compared is written down more than once, and so is what is compared inside of it: `Copies` bounds that.
+//! The rewrite copies the operands, including comparisons nested in them, so `CopyBudget` limits the growth.
 
 use crate::engine::rewrite::{Speller, binary, boolean, joined, negated_if, null};
 use crate::syntax::parts;
@@ -9,14 +9,14 @@ use model::{Code, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, BinaryOperator, Expr, Ident, Query, SelectItem, TableAliasColumnDef, Value};
 
-/// How much a statement may still write down once more.
+/// The remaining number of expression nodes that rewrites may copy in a statement.
 pub struct Copies {
     left: usize,
 }
 
-/// Expressions of a statement that are copied; each time that one is counts.
+/// The limit on copied expression nodes in a statement. Each copy counts.
 const COPIES_MAX: usize = 500_000;
-/// What a query in them counts for: each is planned.
+/// The cost of a copied subquery, since each copy is planned.
 const QUERY_COPIES: usize = 500;
 
 impl Copies {
@@ -34,7 +34,7 @@ impl Copies {
     }
 }
 
-/// What a tree has, and may still have.
+/// Measures the size of a tree against the remaining budget.
 struct Size {
     left: usize,
     taken: usize,
@@ -43,7 +43,7 @@ struct Size {
 impl Size {
     fn count(&mut self, weight: usize) -> Result<()> {
         if self.left - self.taken < weight {
-            let message = "comparisons of rows, or with ANY and ALL, are too many or too deep inside one another";
+            let message = "comparisons of rows, or with ANY and ALL, are too many or too deeply nested";
             return Err(Error::new(Code::LimitExceeded, message));
         }
         self.taken += weight;
@@ -61,7 +61,7 @@ impl walk::Read for Size {
     }
 }
 
-/// `row IN (list of rows)`.
+/// Rewrites `row IN (list of rows)`.
 ///
 /// Errors: `InvalidStatement` for rows of different lengths.
 pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut Copies) -> Result<Option<Expr>> {
@@ -76,14 +76,14 @@ pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut Copies) ->
     Ok(Some(negated_if(negated, joined(found.into_iter(), BinaryOperator::Or, false))))
 }
 
-/// What is true of a row when it is of each of its values.
+/// Applies a test to each value of a row, and combines the results with AND.
 pub fn each(row: &Expr, test: impl Fn(Box<Expr>) -> Expr) -> Option<Expr> {
     let row = row_of(row)?;
     Some(joined(row.iter().map(|value| test(Box::new(value.clone()))), BinaryOperator::And, true))
 }
 
 impl Speller {
-    /// Rows on both sides, or a row and a subquery of at most one.
+    /// Rewrites a comparison of two rows, or of a row and a single-row subquery.
     pub fn rows_of_comparison(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), row_of(right)) {
             (Some(l), Some(r)) => {
@@ -121,12 +121,12 @@ impl Speller {
 
     pub fn row_in_subquery(&mut self, row: &Expr, subquery: &Query, negated: bool) -> Result<Option<Expr>> {
         let Some(row) = row_of(row) else { return Ok(None) };
-        let within = self.row_within(row, &BinaryOperator::Eq, subquery, false)?;
-        Ok(Some(negated_if(negated, within)))
+        let membership = self.row_within(row, &BinaryOperator::Eq, subquery, false)?;
+        Ok(Some(negated_if(negated, membership)))
     }
 
-    /// Whether a row compares by `op` with any of a subquery, or, `negated`, whether it does not with any: true when it
-    /// is so of one, unknown when it might be.
+    /// Builds the test that a row compares by `op` with any row of a subquery or, if `negated`, fails to for any row.
+    /// It is true if that holds for some row, and NULL if it is unknown for some row.
     fn row_within(&mut self, row: &[Expr], op: &BinaryOperator, subquery: &Query, negated: bool) -> Result<Expr> {
         row.iter().try_for_each(|value| self.copies.take(value, 4))?;
         self.copies.take(subquery, 2)?;
@@ -150,7 +150,7 @@ impl Speller {
         })
     }
 
-    /// How a row compares with the only one of a subquery; NULL when it has none.
+    /// Builds the comparison of a row with the only row of a subquery; NULL if it has none.
     fn row_with_only(&mut self, row: &[Expr], op: &BinaryOperator, subquery: &Query) -> Result<Expr> {
         let (table, columns) = self.named_rows(row.len());
         let compared = rows_compared(row, op, &of_table(&table, &columns))?;
@@ -176,7 +176,7 @@ fn subquery_of(expr: &Expr) -> Option<&Query> {
     }
 }
 
-/// The comparison of the sides exchanged.
+/// Returns the operator for swapped operands.
 fn turned(op: &BinaryOperator) -> BinaryOperator {
     use BinaryOperator as B;
     match op {
@@ -197,10 +197,10 @@ fn row_of(expr: &Expr) -> Option<&[Expr]> {
 }
 
 fn lengths_differ(length: usize) -> Error {
-    Error::new(Code::InvalidStatement, format!("a row of {length} values is compared with something of another length"))
+    Error::new(Code::InvalidStatement, format!("a row of {length} values is compared with a row of a different length"))
 }
 
-/// Rows compared value by value, from the left.
+/// Builds the comparison of two rows, value by value from the left.
 fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr> {
     use BinaryOperator as B;
     if left.len() != right.len() {
@@ -230,13 +230,13 @@ fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<E
             ordered.unwrap_or_else(|| boolean(false))
         }
         other => {
-            let message = format!("rows can not be compared by {other}");
+            let message = format!("rows cannot be compared by {other}");
             return Err(Error::new(Code::InvalidStatement, message));
         }
     })
 }
 
-/// `SELECT item FROM (query) AS table (columns) WHERE condition`.
+/// Builds `SELECT item FROM (query) AS table (columns) WHERE condition`.
 fn selection(query: Query, table: &Ident, columns: &[Ident], item: Expr, condition: Option<Expr>) -> Query {
     let columns = columns.iter().map(|name| TableAliasColumnDef { name: name.clone(), data_type: None }).collect();
     let alias = ast::TableAlias { explicit: true, name: table.clone(), columns, at: None };

@@ -1,16 +1,15 @@
-//! Expressions that the planner gives another type, or does not take beside others, rewritten so that their type is
-//! certain.
+//! Rewrites expressions to which the planner would give the wrong type, or which it cannot combine with other types.
 //!
 //! | as written                        | as planned                                             |
 //! |-----------------------------------|--------------------------------------------------------|
 //! | `a AT TIME ZONE z`                | `timezone(z, a)`                                       |
 //! | `x'61'`                           | `CAST(x'61' AS BYTEA)`: the type that columns have     |
-//! | `- INTERVAL '1 day 2 hours'`      | `- (INTERVAL ...)`, which is of both numbers           |
+//! | `- INTERVAL '1 day 2 hours'`      | `- (INTERVAL ...)`, which negates every field           |
 //! | `@ a`, `~ a`, the signs of roots  | `abs(a)`, `a # -1`, `sqrt(a)`, `cbrt(a)`               |
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
-//! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: the engine counts from the end |
-//! | VALUES with CASTs to UUID or JSON, or to texts of a length | all rows of a column of that type, or texts |
+//! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: DataFusion counts from the end |
+//! | VALUES with CASTs to UUID or JSON, or to CHAR(n) | the whole column cast to that type, or to text |
 
 use crate::engine::functions::{matches, zones};
 use crate::engine::rewrite::{binary, call, is_text_literal, text};
@@ -22,15 +21,15 @@ use sqlparser::ast::{
     ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
 };
 
-/// An expression rewritten for the planner; None where it needs none.
+/// Rewrites an expression for the planner; None if it needs no change.
 pub fn respelled(expr: &Expr) -> Option<Expr> {
     Some(match expr {
         Expr::AtTimeZone { timestamp, time_zone } => {
-            let moment = match &**timestamp {
+            let instant = match &**timestamp {
                 text @ Expr::Value(_) => cast(text.clone(), DataType::Timestamp(None, TimezoneInfo::WithTimeZone)),
                 other => other.clone(),
             };
-            call(zones::NAME, vec![time_zone.as_ref().clone(), moment])
+            call(zones::NAME, vec![time_zone.as_ref().clone(), instant])
         }
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
         Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } if matches!(**inner, Expr::Interval(_)) => {
@@ -77,7 +76,7 @@ pub fn respelled(expr: &Expr) -> Option<Expr> {
     })
 }
 
-/// A part of an array that ends where the array does.
+/// Clamps the bounds of an array slice, and fills in missing ones.
 fn bounded(access: &AccessExpr) -> AccessExpr {
     let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) = access else {
         return access.clone();
@@ -97,7 +96,7 @@ fn bounded(access: &AccessExpr) -> AccessExpr {
     })
 }
 
-/// Gives each column of the VALUES in a query one type where CASTs say what it is.
+/// Gives each column of a query's VALUES one type, if some cell has an explicit one.
 pub fn agree(body: &mut SetExpr) {
     match body {
         SetExpr::Values(values) => {
@@ -113,7 +112,7 @@ pub fn agree(body: &mut SetExpr) {
 
 fn agree_in(values: &mut Values, column: usize) {
     let mut cells: Vec<&mut Expr> = values.rows.iter_mut().filter_map(|row| row.content.get_mut(column)).collect();
-    // A quoted literal is of the type that others have.
+    // A quoted literal takes the type of the other cells.
     if let Some(written) = cells.iter().find_map(|cell| told_type(cell)) {
         for cell in &mut cells {
             if let Some(Ok(model::Value::Text(text))) = literal::constant(cell) {
@@ -135,13 +134,13 @@ fn agree_in(values: &mut Values, column: usize) {
             Some(ColumnType::Uuid) if marked_type(cell) != special => *cell = cast(cell.clone(), DataType::Uuid),
             Some(_) if marked_type(cell) != special => *cell = cast(cell.clone(), DataType::JSON),
             Some(_) => {}
-            // Texts of several lengths are texts of any.
+            // Strings of different declared lengths become plain text.
             None => *cell = binary(Expr::Nested(Box::new(cell.clone())), BinaryOperator::StringConcat, text("")),
         }
     }
 }
 
-/// The type that an expression says to have if it is no text; of a number, that it is one.
+/// Returns the explicit type of an expression unless it is a string: `Some(None)` for any number.
 fn told_type(expr: &Expr) -> Option<Option<DataType>> {
     let written = match expr {
         Expr::Nested(inner) => return told_type(inner),
@@ -163,7 +162,7 @@ fn is_text(ty: ColumnType) -> bool {
     matches!(ty, ColumnType::Text | ColumnType::Char { .. } | ColumnType::Varchar { .. })
 }
 
-/// The type that an expression says to have, if the engine knows its values as texts only.
+/// Returns the explicit type of an expression if DataFusion represents it as a plain string.
 fn marked_type(expr: &Expr) -> Option<ColumnType> {
     let ty = match expr {
         Expr::Nested(inner) => return marked_type(inner),

@@ -1,5 +1,6 @@
-//! Comparisons with ANY and ALL of a list, and of rows, are rewritten to several copies of their operands. Volatile
-//! functions in them are taken out first, as arguments that `plan::calls` computes once.
+//! Keeps a volatile operand from being evaluated twice, as in `random() < ANY (ARRAY[a, b])`. Comparisons of rows, and
+//! with ANY or ALL of a list, are rewritten to several copies of their operands. So volatile calls in them first become
+//! arguments, which `plan::semantics::shared_values` computes once.
 
 use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
 use crate::engine::rewrite::{all_of, call, listed, null, text};
@@ -25,7 +26,7 @@ fn copies_operand(expr: &Expr) -> bool {
     }
 }
 
-/// Makes arguments of the volatile functions in such expressions of a query.
+/// Turns the volatile calls in such expressions of a query into arguments.
 pub fn computed_once(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<()> {
     walk::change(query, &mut Operands { is_aggregate })
 }
@@ -36,7 +37,7 @@ struct Operands<'a> {
 
 impl walk::Change for Operands<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        // The copies of an aggregate are one column.
+        // Copies of an aggregate become one column anyway.
         if !copies_operand(expr) || Contents::of(expr, self.is_aggregate).reads_other_rows {
             return Ok(());
         }
@@ -51,7 +52,7 @@ impl walk::Change for Operands<'_> {
 }
 
 struct Taken {
-    /// Subqueries around the place, whose functions are computed for their own rows.
+    /// The current depth in subqueries, whose functions are evaluated for their own rows.
     depth: usize,
     /// Pairs of an id and a call.
     passed: Vec<Expr>,

@@ -1,7 +1,7 @@
-//! Our nodes as bytes within a plan: scans, rows that the router sends along, and what hides constants.
+//! Serialises our own plan nodes: scans, broadcast inputs and `HidePropertiesExec`.
 //!
-//! A scan names its table, id and version: a storage whose catalog has another version of that table refuses with
-//! `SchemaChanged` instead of decoding rows by the wrong columns.
+//! A scan carries the name, id and version of its table. A storage whose catalog has another version of the table fails
+//! with `SchemaChanged` instead of decoding rows with the wrong columns.
 
 use crate::cluster::{Bound, KeyRange, Schema};
 use crate::engine::errors::wrap;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 const SCAN: u64 = 1;
 const SHIPPED: u64 = 2;
 const HIDING: u64 = 3;
-/// The column positions that a projection may have: as many as a table has columns.
+/// The maximum length of a projection: the maximum number of columns in a table.
 const PROJECTION_MAX: usize = model::table::COLUMNS_MAX;
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl PhysicalExtensionCodec for Codec {
             write_uint(out, HIDING);
             return Ok(());
         }
-        Err(wrap(Error::new(Code::Unsupported, format!("{} can not run at a storage", node.name()))))
+        Err(wrap(Error::new(Code::Unsupported, format!("{} cannot run on a storage", node.name()))))
     }
 
     fn try_decode(
@@ -72,12 +72,12 @@ impl PhysicalExtensionCodec for Codec {
                 [input] => Ok(Arc::new(HidingExec::new(input.clone()))),
                 _ => Err(wrap(broken())),
             },
-            _ => Err(wrap(Error::new(Code::Argument, "a fragment has a node that is not known here"))),
+            _ => Err(wrap(Error::new(Code::Argument, "a fragment has an unknown plan node"))),
         }
     }
 }
 
-/// Refuses the engine's own sources and sinks, which no router sends: they open files, or trust the lengths in their bytes.
+/// Rejects DataFusion's own sources and sinks, which no router sends: they open files, or trust encoded lengths.
 impl PhysicalProtoConverterExtension for Codec {
     fn proto_to_execution_plan(
         &self,
@@ -190,10 +190,12 @@ fn decode_bound(reader: &mut Reader<'_>, table: &Table, index: u32) -> Result<Op
     Ok(Some(Bound { values, inclusive: reader.bool()? }))
 }
 
-/// The table as the router planned on it.
+/// Returns the table if it has the id and version that the router planned with.
 fn same_table(schema: &dyn Schema, name: &str, id: u64, version: u64) -> Result<Arc<Table>> {
     let table = schema.table(name).filter(|table| u64::from(table.id) == id && table.version == version);
-    table.ok_or_else(|| Error::new(Code::SchemaChanged, format!("table \"{name}\" changed while a query began on it")))
+    table.ok_or_else(|| {
+        Error::new(Code::SchemaChanged, format!("table \"{name}\" changed while the query was starting"))
+    })
 }
 
 fn small(reader: &mut Reader<'_>) -> Result<u32> {
@@ -201,5 +203,5 @@ fn small(reader: &mut Reader<'_>) -> Result<u32> {
 }
 
 fn broken() -> Error {
-    Error::new(Code::Argument, "a fragment's node is broken")
+    Error::new(Code::Argument, "a fragment has a malformed plan node")
 }

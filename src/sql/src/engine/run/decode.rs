@@ -1,11 +1,11 @@
-//! Stored tuples -> Arrow batches, for the projected columns only.
+//! Decodes stored tuples into Arrow batches, for the projected columns only.
 //!
-//! Two passes a slice. The first walks each tuple once, skipping fields by a table of marker lengths, and notes where
-//! every wanted field begins; tuples end where their batch says, or they are refused. The second decodes one column at a
-//! time, in a loop that knows its type. Without wanted columns no byte is looked at: `count(*)` needs the number of
-//! tuples alone.
+//! Each slice of tuples takes two passes. The first walks each tuple once, skipping fields with a table of marker
+//! lengths, and records where each projected field begins. It rejects a tuple that runs past the end given by its
+//! batch. The second pass decodes one column at a time, in a loop specialised for its type. With no projected columns
+//! no byte is read: `count(*)` needs only the number of tuples.
 //!
-//! Bytes come from disk and the network: whatever they are, the result is a batch or `Corrupted`, never a panic.
+//! The bytes come from disk and the network. Any input gives a batch or `Corrupted`, never a panic.
 
 use crate::cluster::{Columnar, TupleBatch};
 use crate::engine::types::one_zero;
@@ -23,10 +23,10 @@ use model::{Code, ColumnType, Decimal, Error, Result, Table, Value, decimal};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Where a field that its tuple is too short for begins: it is NULL.
+/// The start offset of a field that the tuple is too short to have. Such a field is NULL.
 const MISSING: u32 = u32::MAX;
 
-/// Bytes of an object by its marker, the marker included; 0 where the length stands in the object.
+/// The size of a MessagePack object by its marker, including the marker; 0 if the object stores its own length.
 const LENGTHS: [u8; 256] = lengths();
 
 const fn lengths() -> [u8; 256] {
@@ -57,11 +57,12 @@ pub struct Decoder {
     schema: SchemaRef,
     /// Positions of the table's columns.
     projection: Vec<usize>,
-    /// The wanted columns in the order of their fields.
+    /// The projected columns, in the order of their fields.
     columns: Vec<Wanted>,
-    /// For each of `columns`, where its field begins in each tuple.
+    /// For each of `columns`, the offset of its field in each tuple.
     starts: Vec<Vec<u32>>,
-    /// Values of columns that came later than some tuples; they are read behind the tuples of a slice.
+    /// The encoded values of columns that were added after some tuples were written. They are appended to a slice that
+    /// needs them.
     fills: Vec<u8>,
     table: String,
 }
@@ -73,7 +74,7 @@ struct Wanted {
     /// The field's position in the stored tuple.
     field: usize,
     ty: ColumnType,
-    /// Where in `fills` the value of tuples without the field begins.
+    /// The offset in `fills` of the value for tuples without the field.
     fill: Option<usize>,
 }
 
@@ -97,19 +98,20 @@ impl Decoder {
         Self { schema, projection: projection.to_vec(), columns, starts, fills, table: table.name.clone() }
     }
 
-    /// The schema of the batches that it makes.
+    /// Returns the schema of the decoded batches.
     pub fn schema(&self) -> SchemaRef {
         self.schema.clone()
     }
 
-    /// Decodes one slice, unless its columns are there already, and leaves them where they are to be kept.
+    /// Decodes one slice, unless its columns are already cached. Adds the columns to the cache if the storage requests
+    /// it.
     ///
     /// Errors: `Corrupted` when the bytes are not tuples of this table.
     pub fn decode(&mut self, batch: &TupleBatch) -> Result<RecordBatch> {
         let mut arrays = match &batch.columnar {
             Some(Columnar::Whole(columns)) => columns
                 .get(&self.projection)
-                .ok_or_else(|| Error::internal("the storage said that it had columns which it has not"))?,
+                .ok_or_else(|| Error::internal("the storage's column cache lacks a column that it reported"))?,
             _ => self.decode_columns(batch)?,
         };
         if let Some(Columnar::ToFill(columns)) = &batch.columnar {
@@ -123,11 +125,12 @@ impl Decoder {
             .map_err(|error| self.corrupted(&error.to_string()))
     }
 
-    /// The columns of the projection, in its order.
+    /// Decodes the projected columns, in projection order.
     fn decode_columns(&mut self, batch: &TupleBatch) -> Result<Vec<ArrayRef>> {
         let mut has_fills = false;
         if !self.columns.is_empty() {
-            has_fills = self.locate(batch).ok_or_else(|| self.corrupted("a tuple is not what its table says"))?;
+            has_fills =
+                self.locate(batch).ok_or_else(|| self.corrupted("a tuple does not match the table's format"))?;
         }
         let bytes: Cow<'_, [u8]> =
             if has_fills { [&batch.bytes[..], &self.fills].concat().into() } else { (&batch.bytes[..]).into() };
@@ -148,8 +151,8 @@ impl Decoder {
         Error::new(Code::Corrupted, format!("table \"{}\": {what}", self.table))
     }
 
-    /// The first pass: notes where the wanted fields begin, and returns whether some lie in `fills`. None when a tuple
-    /// is broken.
+    /// The first pass: records where the projected fields begin, and returns whether some are in `fills`. None if a
+    /// tuple is malformed.
     fn locate(&mut self, batch: &TupleBatch) -> Option<bool> {
         for starts in &mut self.starts {
             starts.clear();
@@ -184,7 +187,7 @@ impl Decoder {
     }
 }
 
-/// The number of fields and where the first begins.
+/// Returns the number of fields and the offset of the first.
 #[inline]
 fn array_header(tuple: &[u8]) -> Option<(usize, usize)> {
     match *tuple.first()? {
@@ -203,7 +206,7 @@ fn object_length(bytes: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-/// Objects whose length follows their marker, and nested ones, which no column type has.
+/// Returns the size of an object whose length follows its marker, or of a nested one, which no column type uses.
 #[inline(never)]
 fn long_length(bytes: &[u8], at: usize) -> Option<usize> {
     Some(match bytes[at] {
@@ -262,7 +265,7 @@ fn decode_column(bytes: &[u8], starts: &[u32], ty: ColumnType) -> Option<ArrayRe
 
 #[inline]
 fn is_null(bytes: &[u8], start: u32) -> bool {
-    // `locate` has seen every other start inside the bytes.
+    // `locate` has checked that every other offset is within the bytes.
     start == MISSING || bytes.get(start as usize) == Some(&0xc0)
 }
 
@@ -323,7 +326,7 @@ fn double(bytes: &[u8], at: usize) -> Option<f64> {
     }
 }
 
-/// The type and payload of an extension.
+/// Reads the type and payload of a MessagePack extension.
 #[inline]
 fn extension(bytes: &[u8], at: usize) -> Option<(i8, &[u8])> {
     let (length, head) = match *bytes.get(at)? {
@@ -352,7 +355,7 @@ fn decimal_at(bytes: &[u8], at: usize, precision: u8, scale: u8) -> Option<i128>
     }
 }
 
-/// A decimal of the wanted scale and up to 17 digits, without 128-bit arithmetic.
+/// Decodes a decimal of the expected scale and up to 17 digits, without 128-bit arithmetic.
 #[inline]
 fn short_decimal(payload: &[u8], scale: u8) -> Option<i64> {
     let (&payload_scale, digits) = payload.split_first()?;
@@ -376,7 +379,7 @@ fn short_decimal(payload: &[u8], scale: u8) -> Option<i64> {
     }
 }
 
-/// The bytes of a string, or of binary data.
+/// Reads the bytes of a string or of binary data.
 #[inline]
 fn string(bytes: &[u8], at: usize) -> Option<&[u8]> {
     let (length, head) = match *bytes.get(at)? {
@@ -455,7 +458,7 @@ mod tests {
     use model::msgpack::Reader;
     use proptest::prelude::*;
 
-    /// A table with a column of every type.
+    /// Returns a table with a column of every type.
     fn table() -> Table {
         use ColumnType as T;
         TableBuilder::new("all")
@@ -534,7 +537,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_stored_is_shown(rows in proptest::collection::vec(row(), 0..20), order in Just((0..18).collect::<Vec<usize>>()).prop_shuffle(), kept in 1..18usize) {
+        fn stored_values_reach_the_result_unchanged(rows in proptest::collection::vec(row(), 0..20), order in Just((0..18).collect::<Vec<usize>>()).prop_shuffle(), kept in 1..18usize) {
             let table = table();
             let projection = &order[..kept];
             let batch = decoder(&table, projection).decode(&slice(&table, &rows)).unwrap();
@@ -547,7 +550,7 @@ mod tests {
         }
 
         #[test]
-        fn broken_tuples_are_read_or_refused(rows in proptest::collection::vec(row(), 1..4), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
+        fn damaged_tuples_are_decoded_or_rejected(rows in proptest::collection::vec(row(), 1..4), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
             let table = table();
             let all: Vec<usize> = (0..18).collect();
             let mut batch = slice(&table, &rows);
@@ -559,14 +562,14 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), ends in proptest::collection::vec(any::<u8>(), 0..6)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), ends in proptest::collection::vec(any::<u8>(), 0..6)) {
             let batch = TupleBatch { bytes, ends: ends.into_iter().map(u32::from).collect(), ..TupleBatch::default() };
             let _ = decoder(&table(), &[0, 3, 7, 10, 12]).decode(&batch);
         }
     }
 
     #[test]
-    fn fields_that_are_not_there_are_null_and_none_are_counted() {
+    fn missing_fields_are_null_and_an_empty_projection_counts_rows() {
         let table = table();
         let mut batch = TupleBatch::default();
         for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! A fragment at its storage: from the request's bytes to a stream of frames.
+//! Runs a fragment on its storage: turns the bytes of a request into a stream of frames.
 
 use crate::cluster::{Cluster, FRAME_BYTES_MAX, Frames};
 use crate::engine::errors::{translate, wrap};
@@ -27,12 +27,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A fragment's plan as it travels.
+/// Serialises a fragment's plan.
 pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
     Ok(physical_plan_to_bytes_with_extension_codec(plan, &Codec)?.to_vec())
 }
 
-/// Where a fragment runs, from its request. Waits for the catalog version that it was planned on.
+/// Builds the site of a fragment from its request. Waits for the catalog version that it was planned on.
 pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -> Result<Site> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
@@ -59,14 +59,14 @@ pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -
     })
 }
 
-/// A fragment's plan as it runs at a site.
+/// Prepares a fragment to run at a site: adds join lookups, batch splitting and cancellation checks.
 pub fn fragment_here(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
     watch::joins(portions::fed(lookups::prepare(plan, site)?)?, site)
 }
 
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.
 pub struct FrameStream {
-    /// The running plan; None once the last frame is out.
+    /// The running plan; None after the last frame.
     running: Option<Box<Running>>,
     began: Instant,
     deadline: Instant,
@@ -82,7 +82,7 @@ struct Running {
 }
 
 impl FrameStream {
-    /// Errors: `Argument` or `SchemaChanged` when the plan can not be read here.
+    /// Errors: `Argument` or `SchemaChanged` if the plan cannot be decoded on this instance.
     pub fn start(plan: &[u8], context: Arc<TaskContext>, site: &Site) -> Result<Self> {
         let start = || -> DfResult<Running> {
             let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &Codec, &Codec)?;
@@ -96,7 +96,7 @@ impl FrameStream {
         Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze })
     }
 
-    /// The next frame; `next` makes frames of errors.
+    /// Produces the next frame. `next` turns its errors into error frames.
     async fn advance(&mut self) -> Result<Option<Vec<u8>>> {
         let Some(running) = &mut self.running else { return Ok(None) };
         let Running { plan, rows, rest, encoder } = &mut **running;
@@ -104,7 +104,7 @@ impl FrameStream {
             Some(batch) => Some(Ok(batch)),
             None => tokio::time::timeout_at(self.deadline.into(), rows.next())
                 .await
-                .map_err(|_| Error::new(Code::Timeout, "time ran out at a storage"))?,
+                .map_err(|_| Error::new(Code::Timeout, "the query timed out on a storage"))?,
         };
         match batch {
             Some(batch) => {
@@ -126,13 +126,13 @@ impl FrameStream {
     }
 }
 
-/// A frame of more than one row is much smaller.
+/// Rejects an oversized frame. Only a single row can cause one: frames of several rows are much smaller.
 fn check_frame(bytes: usize) -> Result<()> {
     if bytes <= FRAME_BYTES_MAX {
         return Ok(());
     }
-    let message = format!("a row has more than the {} MiB that a replicaset gives another", FRAME_BYTES_MAX >> 20);
-    Err(Error::new(Code::LimitExceeded, message).with_hint("ask for fewer columns, or for shorter values"))
+    let message = format!("a row exceeds the limit of {} MiB for transfer between replicasets", FRAME_BYTES_MAX >> 20);
+    Err(Error::new(Code::LimitExceeded, message).with_hint("select fewer columns or shorter values"))
 }
 
 #[async_trait]

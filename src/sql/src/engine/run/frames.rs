@@ -1,16 +1,17 @@
-//! What travels between router and storage: a request with a plan, and frames with its rows.
+//! The protocol between router and storage: a request with a plan, and response frames with its rows.
 //!
-//! A request is MessagePack: the catalog version, the time left, limits, the buckets of each scan, rows sent along (Arrow
-//! IPC streams), the plan's bytes. A frame begins with its kind and 15 bytes of head, so that what follows is aligned
-//! as Arrow wants it:
+//! A request is MessagePack: the catalog version, the time left, limits, the buckets of each scan, broadcast rows
+//! (Arrow IPC streams) and the plan. A frame begins with its kind and a 15-byte header, so that the body is aligned for
+//! Arrow:
 //!
-//! | kind  | head            | rest |
-//! |-------|-----------------|------|
-//! | batch | number of rows  | a piece of an Arrow IPC stream; nothing when there are no bytes in the columns: the IPC decoder never ends a message without a body |
-//! | end   |                 | rows, bytes, microseconds and, when asked for, the plan with its metrics |
-//! | error |                 | an error of ours |
+//! | kind  | header         | body                                                                |
+//! |-------|----------------|---------------------------------------------------------------------|
+//! | batch | number of rows | a piece of an Arrow IPC stream                                      |
+//! | end   |                | rows, bytes, microseconds and, if requested, the plan with metrics  |
+//! | error |                | a picodata error                                                    |
 //!
-//! A stream without an end frame is broken, whatever came before.
+//! A batch whose columns hold no bytes has no body, because the IPC decoder never completes a message without one. A
+//! stream without an end frame has failed, whatever it contained.
 
 use crate::cluster::{BucketRange, QueryKey};
 use datafusion::arrow::array::{
@@ -33,36 +34,37 @@ const KIND_BATCH: u8 = 1;
 const KIND_END: u8 = 2;
 const KIND_ERROR: u8 = 3;
 const PROTOCOL: u64 = 2;
-/// Rows without bytes that a request may claim to have sent along: they are one batch, and nothing interrupts the work on one.
+/// The limit on broadcast rows that have no data, only a count. They form one batch, and work on a batch cannot be
+/// interrupted.
 const HOLLOW_ROWS_MAX: usize = 1 << 18;
 
-/// Whether these are more rows without bytes than `unship` takes.
+/// Whether these are more rows without data than `decode_broadcast` accepts.
 pub fn is_too_hollow(schema: &SchemaRef, rows: usize) -> bool {
     rows > HOLLOW_ROWS_MAX && is_hollow(schema)
 }
 
-/// A fragment as a storage receives it.
+/// A request to run a fragment on a storage.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Request {
     pub catalog_version: u64,
     pub time_left_ms: u64,
     pub memory_bytes_max: u64,
     pub analyze: bool,
-    /// The query's name and all of its tables, when its parts share their snapshots.
+    /// The query's key and all its tables, if its parts share read views.
     pub query: Option<(QueryKey, Vec<TableId>)>,
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
-    /// Arrow IPC streams by the number of the leaf that reads them.
+    /// Broadcast rows as Arrow IPC streams, by the id of the leaf that reads them.
     pub shipped: BTreeMap<u32, Arc<Vec<u8>>>,
     pub plan: Vec<u8>,
 }
 
-/// What a storage did for a fragment.
+/// Statistics of a fragment's run on a storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub rows: u64,
     pub bytes: u64,
     pub elapsed_us: u64,
-    /// The plan with its metrics, when it was asked for.
+    /// The plan with its metrics, if requested.
     pub plan: Option<String>,
 }
 
@@ -95,7 +97,7 @@ impl Request {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader::new(bytes);
         if reader.uint()? != PROTOCOL {
-            return Err(Error::new(Code::Argument, "a fragment of another version of the module"));
+            return Err(Error::new(Code::Argument, "the fragment request has an unsupported protocol version"));
         }
         let mut request = Request {
             catalog_version: reader.uint()?,
@@ -142,11 +144,11 @@ fn id(reader: &mut Reader<'_>) -> Result<u32> {
 }
 
 fn broken() -> Error {
-    Error::new(Code::Argument, "a fragment's answer is broken")
+    Error::new(Code::Argument, "a fragment's request or response is malformed")
 }
 
 fn arrow(error: ArrowError) -> Error {
-    Error::internal(format!("rows did not fit a frame: {error}"))
+    Error::internal(format!("cannot encode rows as a frame: {error}"))
 }
 
 /// Turns batches of one schema into frames.
@@ -178,7 +180,7 @@ impl Encoder {
             _ => frame.resize(HEAD_BYTES, 0),
         }
         frame[0] = KIND_BATCH;
-        let rows = u32::try_from(batch.num_rows()).map_err(|_| Error::internal("a batch of too many rows"))?;
+        let rows = u32::try_from(batch.num_rows()).map_err(|_| Error::internal("a batch has too many rows"))?;
         frame[4..8].copy_from_slice(&rows.to_le_bytes());
         self.rows += u64::from(rows);
         self.bytes += frame.len() as u64;
@@ -199,12 +201,12 @@ impl Encoder {
     }
 }
 
-/// Whether batches of this schema have no bytes: without columns, or with columns that are all NULL.
+/// Whether batches of this schema hold no data: it has no columns, or only columns of type NULL.
 fn is_hollow(schema: &SchemaRef) -> bool {
     schema.fields().iter().all(|field| field.data_type().is_null())
 }
 
-/// A batch whose number of rows says it all.
+/// Builds a batch without data from its row count.
 fn hollow(schema: &SchemaRef, rows: usize) -> Result<RecordBatch> {
     let columns = schema.fields().iter().map(|field| new_null_array(field.data_type(), rows)).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
@@ -223,7 +225,7 @@ pub fn error_frame(error: &Error) -> Vec<u8> {
     frame
 }
 
-/// Views may point into buffers much larger than what they show of them, and IPC writes whole buffers.
+/// Compacts string and binary views. They may point into much larger buffers, and IPC writes whole buffers.
 fn compact(batch: &RecordBatch) -> Result<RecordBatch> {
     let wasteful = |array: &ArrayRef| matches!(array.data_type(), DataType::Utf8View | DataType::BinaryView);
     if !batch.columns().iter().any(wasteful) {
@@ -242,7 +244,7 @@ fn compact(batch: &RecordBatch) -> Result<RecordBatch> {
     RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options).map_err(arrow)
 }
 
-/// What a frame says.
+/// A decoded response frame.
 #[derive(Debug)]
 pub enum Frame {
     Batch(RecordBatch),
@@ -260,7 +262,7 @@ impl FrameDecoder {
         Self { schema, stream: StreamDecoder::new() }
     }
 
-    /// Errors: the fragment's own error, or `Argument` when the bytes are no frame of it.
+    /// Errors: the fragment's own error, or `Argument` if the frame is malformed.
     pub fn decode(&mut self, frame: Vec<u8>) -> Result<Frame> {
         let head: [u8; HEAD_BYTES] = *frame.first_chunk().ok_or_else(broken)?;
         match head[0] {
@@ -298,12 +300,13 @@ impl FrameDecoder {
         if batch.num_rows() != rows || !body.is_empty() {
             return Err(broken());
         }
-        // The planner's schema knows of metadata and nullability that rows need not carry.
+        // Use the planner's schema, which has metadata and nullability that the stream need not carry.
         RecordBatch::try_new(self.schema.clone(), batch.columns().to_vec()).map_err(|_| broken())
     }
 }
 
-/// None unless these are whole IPC messages without compression, for which Arrow allocates whatever length they claim.
+/// Checks that these are complete, uncompressed IPC messages. For a compressed one Arrow allocates any length that it
+/// claims.
 fn check_messages(mut bytes: &[u8]) -> Option<()> {
     while !bytes.is_empty() {
         let (length, rest) = bytes.strip_prefix(&[0xff; 4])?.split_first_chunk()?;
@@ -321,14 +324,14 @@ fn check_messages(mut bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The next batch of an IPC stream; None when more bytes are needed. Arrow's reader trusts some of the numbers in a stream and
-/// panics over wrong ones.
+/// Decodes the next batch of an IPC stream; None if more bytes are needed. Catches panics, because Arrow's reader
+/// trusts some of the numbers in a stream.
 fn next_batch(stream: &mut StreamDecoder, bytes: &mut Buffer) -> Result<Option<RecordBatch>> {
     let read = catch_unwind(AssertUnwindSafe(|| stream.decode(bytes)));
     read.map_err(|_| broken())?.map_err(|_| broken())
 }
 
-/// Rows that travel with a request: their number, because IPC loses rows without columns, then one IPC stream.
+/// Encodes broadcast rows: their count, because IPC loses rows without columns, then one IPC stream.
 pub fn ship(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Vec<u8>> {
     let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
     let mut writer = StreamWriter::try_new((rows as u64).to_le_bytes().to_vec(), schema).map_err(arrow)?;
@@ -338,9 +341,9 @@ pub fn ship(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Vec<u8>> {
     writer.into_inner().map_err(arrow)
 }
 
-/// The schema and the rows of such a stream.
+/// Decodes the schema and rows that `encode_broadcast` wrote.
 ///
-/// Errors: `Argument` when the bytes are none.
+/// Errors: `Argument` if the bytes are malformed.
 pub fn unship(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
     let (rows, stream) = bytes.split_first_chunk::<8>().ok_or_else(broken)?;
     check_messages(stream).ok_or_else(broken)?;
@@ -397,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_of_nothing_but_null_keep_their_rows() {
+    fn batches_of_null_columns_keep_their_rows() {
         let schema: SchemaRef = Arc::new(Schema::new(vec![Field::new("n", DataType::Null, true)]));
         let rows = hollow(&schema, 5).unwrap();
         let frame = Encoder::new(&schema).unwrap().batch(&rows).unwrap();
@@ -407,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_with_wrong_numbers_are_refused() {
+    fn damaged_frames_do_not_panic() {
         let rows = batch(5, 2);
         let frame = Encoder::new(&rows.schema()).unwrap().batch(&rows).unwrap();
         for at in HEAD_BYTES..frame.len() {
@@ -424,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_arrive_as_they_were() {
+    fn errors_round_trip() {
         let error = Error::new(Code::WrongBucket, "the bucket moved").with_hint("ask again");
         assert_eq!(FrameDecoder::new(batch(0, 1).schema()).decode(error_frame(&error)).unwrap_err(), error);
     }
@@ -447,7 +450,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_frames_or_refused(kind in 0u8..5, mut bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_do_not_panic(kind in 0u8..5, mut bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             if let Some(first) = bytes.first_mut() {
                 *first = kind;
             }

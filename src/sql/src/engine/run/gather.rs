@@ -1,9 +1,9 @@
-//! The boundary between router and storages: below it a fragment runs at every replicaset that owns buckets it needs,
-//! above it the router works on what comes back.
+//! The boundary between the router and the storages. The fragment below a gather runs on every replicaset that owns
+//! buckets it needs; the plan above it runs on the router.
 //!
-//! The fragment for a replicaset whose master is this process runs here, without being serialised. The others are one
-//! call each; their frames are decoded by a task each, so that no storage waits for another. Dropping the stream ends
-//! the tasks, which cancels the calls.
+//! If this process is the master of a replicaset, that fragment runs here without being serialised. Every other
+//! replicaset gets one call, whose frames are decoded by a separate task, so that no storage waits for another.
+//! Dropping the stream stops the tasks, which cancels the calls.
 
 use crate::cluster::BucketRange;
 use crate::engine::errors::{translate, wrap};
@@ -45,12 +45,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use tokio::sync::mpsc::Sender;
 
-/// Batches that wait between a storage's task and the router's plan.
+/// The number of batches that may be queued between a storage's task and the router's plan.
 const BATCHES_WAITING_MAX: usize = 2;
-/// Bytes of rows that are sent along with a fragment.
+/// The limit on the actual size of a broadcast input.
 const SHIPPED_BYTES_MAX: usize = 32 << 20;
 
-/// Changes the nodes of a plan that run here, from below: those of a gather's fragment run at other places.
+/// Transforms, bottom-up, the nodes of a plan that run in this process. Skips the fragments of gathers.
 pub fn change_here(
     plan: Arc<dyn ExecutionPlan>,
     change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
@@ -71,7 +71,7 @@ pub fn with_children(
     node.clone().replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
 }
 
-/// The node with each input changed; the node itself when they all stay.
+/// Maps the inputs of a node. Returns the same node if none changes.
 pub fn with_new_inputs(
     node: Arc<dyn ExecutionPlan>,
     change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
@@ -81,14 +81,14 @@ pub fn with_new_inputs(
     if is_same { Ok(node) } else { with_children(&node, inputs) }
 }
 
-/// A replicaset that a fragment runs at, and the buckets of each scan there.
+/// A replicaset that a fragment runs on, and the buckets of each scan there.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
     pub replicaset: ReplicasetName,
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
 }
 
-/// What one run of a fragment at a replicaset took, for EXPLAIN ANALYZE.
+/// Statistics of one run of a fragment on a replicaset, for EXPLAIN ANALYZE.
 #[derive(Clone, Debug)]
 pub struct Run {
     pub replicaset: ReplicasetName,
@@ -96,15 +96,15 @@ pub struct Run {
     pub summary: Summary,
 }
 
-/// Runs a fragment at its targets and brings the rows together.
+/// Runs a fragment on its targets and combines their rows.
 #[derive(Debug, Clone)]
 pub struct GatherExec {
     fragment: Arc<dyn ExecutionPlan>,
     targets: Arc<Vec<Target>>,
-    /// The order in which each target's rows come, and are merged; without it they come as they come.
+    /// The order of each target's rows, by which they are merged. With None, rows are returned as they arrive.
     order: Option<LexOrdering>,
     fetch: Option<usize>,
-    /// Plans that run here first, and whose rows are sent along for the `ShippedExec` of that number.
+    /// Plans that run here first. Their rows are broadcast to the `BroadcastExec` with the same id.
     shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -141,19 +141,19 @@ impl GatherExec {
         }
     }
 
-    /// The order by which the rows of the targets are merged.
+    /// Returns the order by which the rows of the targets are merged.
     pub fn order(&self) -> Option<&LexOrdering> {
         self.order.as_ref()
     }
 
-    /// What the runs so far took, by replicaset.
+    /// Returns the statistics of the finished runs, sorted by replicaset.
     pub fn runs(&self) -> Vec<Run> {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         runs.sort_by(|a, b| a.replicaset.cmp(&b.replicaset));
         runs
     }
 
-    /// Runs the plans whose rows are sent along, side by side.
+    /// Runs the broadcast inputs concurrently and collects their rows.
     async fn ship_rows(&self, context: &Arc<TaskContext>) -> DfResult<BTreeMap<u32, Shipped>> {
         let all = self.shipped.iter().map(|(id, plan)| async move {
             Ok::<_, DataFusionError>((*id, collect_small(plan.clone(), context).await?))
@@ -187,7 +187,7 @@ impl GatherExec {
         }
         let metrics = BaselineMetrics::new(&self.metrics, 0);
         match self.order {
-            // A merge wants something to merge.
+            // A merge requires at least one stream.
             Some(_) if streams.is_empty() => Ok(together.build()),
             Some(order) => StreamingMergeBuilder::new()
                 .with_streams(streams)
@@ -203,7 +203,7 @@ impl GatherExec {
         }
     }
 
-    /// The request, but for the buckets, that all remote targets get.
+    /// Builds the request that all remote targets get, without their buckets.
     fn request(&self, site: &Site, shipped: &BTreeMap<u32, Shipped>) -> DfResult<Request> {
         let encoded = shipped.iter().map(|(id, rows)| {
             let stream = ship(&rows.schema, &rows.batches).map_err(wrap)?;
@@ -253,13 +253,13 @@ impl GatherExec {
     }
 }
 
-/// Rows that are sent along.
+/// The collected rows of a broadcast input.
 struct Shipped {
     schema: SchemaRef,
     batches: Arc<Vec<RecordBatch>>,
 }
 
-/// Collects rows that are expected to be few. When they are not, the query is told to do without.
+/// Collects a broadcast input. If it is too large, flags the query to be planned again without broadcasting.
 async fn collect_small(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<Shipped> {
     let schema = plan.schema();
     let mut stream = execute_stream(plan, context.clone())?;
@@ -269,18 +269,18 @@ async fn collect_small(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>)
         rows += batch.num_rows();
         if bytes > SHIPPED_BYTES_MAX || is_too_hollow(&schema, rows) {
             Site::of(context)?.shipping_failed.store(true, std::sync::atomic::Ordering::Relaxed);
-            return Err(wrap(Error::new(Code::LimitExceeded, "too many rows to send along with a fragment")));
+            return Err(wrap(Error::new(Code::LimitExceeded, "too many rows to broadcast with a fragment")));
         }
         batches.push(batch);
     }
     Ok(Shipped { schema, batches: Arc::new(batches) })
 }
 
-/// One fragment at one replicaset.
+/// The task that runs one fragment on one replicaset.
 struct Work {
     target: Target,
     fragment: Arc<dyn ExecutionPlan>,
-    /// Whether the fragment is another than the gather's, for its metrics.
+    /// Whether this is a prepared copy of the gather's fragment, which has its own metrics.
     is_prepared: bool,
     site: Arc<Site>,
     context: Arc<TaskContext>,
@@ -306,10 +306,10 @@ impl Work {
         Ok(())
     }
 
-    /// Names the rule that keeps the rows of a scan at this target, if one does.
+    /// Adds to an error the tiering rule, if any, that keeps the scanned rows on this target.
     fn explained(&self, error: DataFusionError) -> DataFusionError {
         let mut ruled = None;
-        // The visit can not fail.
+        // The visitor cannot fail.
         let _ = self.fragment.apply(&mut |node| {
             let scan = node.downcast_ref::<ScanExec>().filter(|scan| scan.table.location.present.is_some());
             ruled = scan.and_then(|scan| Some((scan.table.clone(), self.target.buckets.get(&scan.id)?.first()?.first)));
@@ -321,7 +321,7 @@ impl Work {
         }
     }
 
-    /// Runs the fragment in this process; None when the reader went away.
+    /// Runs the fragment in this process; None if the receiver was dropped.
     async fn run_here(&self, rows: &Rows) -> DfResult<Option<Summary>> {
         let began = Instant::now();
         let mut stream = execute_stream(self.fragment.clone(), self.context.clone())?;
@@ -355,7 +355,7 @@ impl Work {
                 Frame::End(summary) => return Ok(Some(summary)),
             }
         }
-        let message = format!("the answer of replicaset \"{replicaset}\" broke off");
+        let message = format!("the response of replicaset \"{replicaset}\" ended unexpectedly");
         Err(wrap(Error::new(Code::Unreachable, message)))
     }
 }
@@ -410,7 +410,7 @@ impl ExecutionPlan for GatherExec {
         std::iter::once(ChildStats::At(None)).chain(shipped).collect()
     }
 
-    /// Scans speak of the whole cluster, so a fragment's rows are those of all its targets.
+    /// Scans estimate rows for the whole cluster, so a fragment's estimate already covers all targets.
     fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
         Ok(inputs.first().cloned().unwrap_or_else(|| Arc::new(Statistics::new_unknown(&self.schema()))))
     }
@@ -421,11 +421,11 @@ impl ExecutionPlan for GatherExec {
     }
 }
 
-/// Reads rows that came with the fragment.
+/// Reads the rows that were broadcast with the fragment.
 #[derive(Clone, Debug)]
 pub struct ShippedExec {
     id: u32,
-    /// About how many rows there are; known to the planner only.
+    /// The estimated row count; known only on the router.
     rows: Option<usize>,
     properties: Arc<PlanProperties>,
 }
@@ -441,7 +441,7 @@ impl ShippedExec {
         Self { id, rows, properties: Arc::new(properties) }
     }
 
-    /// The node with its rows in an order. Only instances of earlier builds send one, and their windows rely on it.
+    /// Declares the order of the rows. Only instances of earlier builds send one, and their windows rely on it.
     fn in_order(self, order: Option<LexOrdering>) -> Self {
         let Some(order) = order else { return self };
         let mut known = EquivalenceProperties::new(self.schema());
@@ -452,20 +452,22 @@ impl ShippedExec {
     pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
         write_uint(out, self.id.into());
         write_bin(out, &ship(&self.schema(), &[]).map_err(wrap)?);
-        // The keys of an order.
+        // No sort keys.
         write_array_len(out, 0);
         Ok(())
     }
 
     pub fn decode(reader: &mut Reader<'_>) -> DfResult<Self> {
         let decode = |reader: &mut Reader<'_>| -> Result<_> {
-            let id = u32::try_from(reader.uint()?).map_err(|_| Error::new(Code::Argument, "a leaf's number"))?;
+            let id = u32::try_from(reader.uint()?)
+                .map_err(|_| Error::new(Code::Argument, "the id of a broadcast input is out of range"))?;
             let schema = unship(reader.bin()?)?.0;
             let mut order = Vec::new();
             for _ in 0..reader.array_len()? {
                 let at = usize::try_from(reader.uint()?).ok().filter(|at| *at < schema.fields().len());
-                let at =
-                    at.ok_or_else(|| Error::new(Code::Argument, "rows in the order of a column that is not there"))?;
+                let at = at.ok_or_else(|| {
+                    Error::new(Code::Argument, "broadcast rows are sorted by a column that does not exist")
+                })?;
                 let options = SortOptions { descending: reader.bool()?, nulls_first: reader.bool()? };
                 order.push(PhysicalSortExpr::new(Arc::new(Column::new(schema.field(at).name(), at)), options));
             }
@@ -515,7 +517,8 @@ impl ExecutionPlan for ShippedExec {
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = Site::of(&context)?;
         let batches = site.shipped.get(&self.id).cloned();
-        let batches = batches.ok_or_else(|| wrap(Error::new(Code::Argument, "a fragment came without its rows")))?;
+        let batches =
+            batches.ok_or_else(|| wrap(Error::new(Code::Argument, "a fragment request lacks its broadcast rows")))?;
         Ok(Box::pin(MemoryStream::try_new(batches.to_vec(), self.schema(), None)?))
     }
 }

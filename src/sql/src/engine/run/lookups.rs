@@ -1,10 +1,13 @@
-//! Joins that look up what they need: the keys of the side that a hash join reads first become ranges of an index of the
-//! other side, which is then not read as a whole.
+//! Index lookup joins. The keys of a hash join's build side become index ranges of its probe side, which then need not
+//! be scanned in full.
 //!
-//! Decided where the join runs, and while it runs, because only then is it known how many keys there are. A `TapExec` above the
-//! first side notes its keys; the scan of the other side, which is asked for rows after that, looks them up when they are
-//! few: few beside the rows that a scan would read, and few rows a key, which it finds out by looking up some of them.
-//! The join itself stays as it is, so more rows than needed do no harm.
+//! The choice is made at run time, where the join runs, because only then is the number of keys known:
+//!
+//! 1. A `CollectKeysExec` above the build side records its keys.
+//! 2. The join then polls the scan of the probe side.
+//! 3. The scan looks the keys up if they are few compared with a full scan, and if a sample shows few rows per key.
+//!
+//! The join itself is unchanged, so extra rows from the scan do no harm.
 
 use crate::cluster::{Bound, KeyRange};
 use crate::engine::plan::hiding::HidingExec;
@@ -33,29 +36,29 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How many keys are looked up at most.
+/// The maximum number of keys to look up.
 const KEYS_MAX: usize = 1 << 16;
-/// A row that is looked up costs as much as this many that are passed over.
+/// The cost of looking up one row, in scanned rows.
 pub const LOOKUP_ROWS: u64 = 16;
 
-/// The keys of a join's first side, for a scan of its other side.
+/// The keys of a join's build side, shared with the scan of its probe side.
 #[derive(Debug)]
 pub struct Keys {
-    /// Positions of the key's columns in the first side, in the order of the index.
+    /// Positions of the key columns in the build side, in index order.
     columns: Vec<usize>,
     pub index: u32,
-    /// Whether there is at most one row a key.
+    /// Whether there is at most one row per key.
     pub is_unique: bool,
     table: Arc<Table>,
     bucket_count: u32,
-    /// About how many rows a scan would read here.
+    /// The estimated number of rows that a full scan would read on this instance.
     pub rows: u64,
     found: Mutex<Found>,
 }
 
 #[derive(Debug)]
 enum Found {
-    /// The keys so far: the first side is still being read.
+    /// The keys so far: the build side is still being read.
     Some(Vec<Vec<Value>>),
     All(Vec<Vec<Value>>),
     TooMany,
@@ -103,7 +106,7 @@ impl Keys {
         }
     }
 
-    /// A range of the index for each key; None when they are too many, or not all known.
+    /// Returns an index range for each key; None if the keys are too many, or not all known yet.
     pub fn ranges(&self) -> Option<Vec<KeyRange>> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         let Found::All(keys) = &*found else { return None };
@@ -125,12 +128,12 @@ fn sort(keys: &mut Vec<Vec<Value>>) {
     keys.dedup_by(|a, b| compare(a, b).is_eq());
 }
 
-/// The order of keys in an index.
+/// Compares keys in index order.
 pub fn compare(a: &[Value], b: &[Value]) -> Ordering {
     a.iter().zip(b).map(|(a, b)| ranges::compare(a, b)).find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
 }
 
-/// Has the joins of a plan look up what they can, at a site.
+/// Enables index lookups in the joins of a plan that can use them at this site.
 pub fn prepare(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
     let prepared = plan.transform_up(&mut |node| match looked_up(&node, site)? {
         Some(join) => Ok(Transformed::yes(join)),
@@ -139,7 +142,7 @@ pub fn prepare(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn Ex
     Ok(prepared.data)
 }
 
-/// A router's plan as EXPLAIN shows it: with the joins that may look up where its fragments run.
+/// Enables index lookups in the fragments of a router's plan, so that EXPLAIN shows them.
 pub fn shown(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
     let shown = plan.transform_up(&mut |node| {
         if !node.is::<GatherExec>() {
@@ -156,8 +159,8 @@ pub fn shown(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn Exec
 
 fn looked_up(node: &Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(None) };
-    // Rows of the right side that meet none on the left do not come out. NOT IN depends on them: whether there are any,
-    // and whether one is NULL.
+    // The join must drop right rows that match no left row. NOT IN depends on them: on whether there are any, and
+    // whether one is NULL.
     let drops = matches!(
         join.join_type(),
         JoinType::Inner
@@ -186,7 +189,8 @@ fn column_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 
 type Scanned = Option<(Arc<dyn ExecutionPlan>, Arc<Keys>)>;
 
-/// A join's right side with a scan by keys; `pairs` are columns that have to be equal, on the left and in this plan.
+/// Makes the scan on a join's right side use lookups. `pairs` are the columns that must be equal, on the left and in
+/// this plan.
 fn by_keys(plan: &Arc<dyn ExecutionPlan>, pairs: Vec<(usize, usize)>, site: &Site) -> DfResult<Scanned> {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return Ok(scan_by_keys(scan, &pairs, site));
@@ -235,7 +239,7 @@ fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &Site) -> Scann
         let is_unique = unique && prefix.len() == columns.len();
         (has_bucket && !prefix.is_empty()).then_some((is_unique, prefix.len(), index, prefix))
     });
-    // The first of the best: the primary index needs no second look.
+    // Among equally good indexes take the first: the primary index needs no second lookup.
     let best = best.reduce(|a, b| if (b.0, b.1) > (a.0, a.1) { b } else { a });
     let (is_unique, _, index, columns) = best?;
     let found = Mutex::new(Found::Some(Vec::new()));
@@ -243,18 +247,18 @@ fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &Site) -> Scann
     Some((Arc::new(scan.clone().by_keys(keys.clone())), keys))
 }
 
-/// About how many rows a scan reads here, and how many buckets there are.
+/// Returns the estimated number of rows that a scan reads on this instance, and the tier's bucket count.
 fn rows_here(scan: &ScanExec, site: &Site) -> Option<(u64, u32)> {
     let rows = scan.table_rows?;
     let Distribution::Sharded { tier, .. } = &scan.table.distribution else { return Some((rows, 1)) };
     let count = site.schema.bucket_count(tier)?;
-    // A plan that is only shown runs nowhere.
+    // A plan that is only explained has no buckets assigned.
     let Some(buckets) = site.buckets.get(&scan.id) else { return Some((rows, count)) };
     let here: u64 = buckets.iter().map(|range| u64::from(range.count())).sum();
     Some((rows.saturating_mul(here) / u64::from(count.max(1)), count))
 }
 
-/// Passes rows on, and notes their keys.
+/// Passes rows through, and records their join keys.
 #[derive(Debug)]
 pub struct TapExec {
     input: Arc<dyn ExecutionPlan>,

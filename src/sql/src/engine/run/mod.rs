@@ -1,4 +1,4 @@
-//! Plans at work: the rows of tables, the parts that run at the storages, and what comes back.
+//! Plan execution: table scans, fragments that run on the storages, and the exchange of rows with the router.
 
 pub mod codec;
 pub mod decode;

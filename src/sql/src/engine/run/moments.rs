@@ -1,9 +1,9 @@
-//! The snapshots of the storages that a query sees.
+//! The read views (snapshots) of the storages that a query sees.
 //!
-//! All scans of a fragment see one snapshot of its storage. Most queries have one fragment a replicaset, and so see one
-//! snapshot of each replicaset. A query of several parts (subqueries that run first, more than one gather, scans at the
-//! router) gets a key: the first part that comes to a storage begins the snapshot there, for all tables of the query,
-//! and the others join it.
+//! All scans of a fragment use one read view of their storage. Most queries have one fragment per replicaset, and need
+//! nothing more. A query with several parts (subqueries that run first, several gathers, scans on the router) gets a
+//! key. The first part to reach a storage opens a read view there for all tables of the query, and later parts reuse
+//! it.
 
 use crate::cluster::{Cluster, Moment, QueryKey};
 use crate::engine::run::gather::GatherExec;
@@ -14,35 +14,35 @@ use model::{ReplicasetName, TableId};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The snapshots that the parts of one query share. They end when this is dropped, at the router; a storage holds a
-/// copy that ends nothing.
+/// The read views that the parts of one query share. Dropping the router's value closes them; dropping a storage's copy
+/// does not.
 pub struct SharedMoments {
     pub key: QueryKey,
-    /// Every table of the query.
+    /// All tables of the query.
     pub tables: Vec<TableId>,
     owner: Option<Owner>,
 }
 
-/// The router's side.
+/// The router's state for closing the read views.
 struct Owner {
     cluster: Arc<dyn Cluster>,
-    /// Where parts of the query ran.
+    /// The replicasets on which parts of the query ran.
     replicasets: Mutex<BTreeSet<ReplicasetName>>,
 }
 
 impl SharedMoments {
-    /// The snapshots at the router.
+    /// Creates the router's value, with a new query key.
     pub fn new(cluster: Arc<dyn Cluster>, tables: Vec<TableId>) -> Self {
         let key = cluster.query_key();
         Self { key, tables, owner: Some(Owner { cluster, replicasets: Mutex::default() }) }
     }
 
-    /// The snapshots at a storage.
+    /// Creates a storage's copy from a fragment request.
     pub fn received(key: QueryKey, tables: Vec<TableId>) -> Self {
         Self { key, tables, owner: None }
     }
 
-    /// A part of the query runs at this replicaset.
+    /// Records that a part of the query runs on this replicaset.
     pub fn runs_at(&self, replicaset: &ReplicasetName) {
         if let Some(owner) = &self.owner {
             owner.replicasets.lock().unwrap_or_else(PoisonError::into_inner).insert(replicaset.clone());
@@ -61,11 +61,11 @@ impl Drop for SharedMoments {
 
 impl std::fmt::Debug for SharedMoments {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SharedMoments({:?})", self.key)
+        write!(f, "SharedReadViews({:?})", self.key)
     }
 }
 
-/// Begins the snapshot in which `plan` runs at a site; None when it scans nothing there.
+/// Opens the read view in which `plan` runs at a site; None if it scans nothing there.
 pub fn begin(site: &Site, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Moment>> {
     let scans = scans_here(plan);
     if scans.is_empty() {
@@ -79,7 +79,7 @@ pub fn begin(site: &Site, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Moment>> 
     Some(site.cluster.moment(tables.into_iter().collect(), scans.len(), query))
 }
 
-/// In how many parts a placed plan reads storages.
+/// Counts the parts of a distributed plan that read storages: its gathers, and its local scans as one.
 pub fn parts(plan: &Arc<dyn ExecutionPlan>) -> usize {
     let gathers = count_gathers(plan);
     gathers + usize::from(!scans_here(plan).is_empty())
@@ -90,7 +90,8 @@ fn count_gathers(plan: &Arc<dyn ExecutionPlan>) -> usize {
     below + usize::from(plan.downcast_ref::<GatherExec>().is_some())
 }
 
-/// The tables of the scans that run in this process, once for each scan of the storage: a gather's fragment does not, but for what it sends along.
+/// Returns the table of each storage scan that runs in this process. Skips the fragments of gathers, but not their
+/// broadcast inputs.
 fn scans_here(plan: &Arc<dyn ExecutionPlan>) -> Vec<TableId> {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return vec![scan.table.id; scan.scans()];

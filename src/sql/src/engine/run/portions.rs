@@ -1,5 +1,7 @@
-//! Rows that share a long text go a few at a time to nodes that copy what they keep: aggregates and sorts. What these keep is
-//! counted after each batch, and a batch of rows that are short by themselves may be terabytes once each has its own copy.
+//! Splits batches whose rows share a long string before they reach nodes that copy values: aggregates and sorts.
+//!
+//! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
+//! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
 
 use crate::engine::limits::bounds::{is_long, portions, size_of as size_of_array, size_of_scalar};
 use crate::engine::plan::hiding::HidingExec;
@@ -29,10 +31,10 @@ use generics::Tree;
 use std::fmt;
 use std::sync::Arc;
 
-/// Constants of this many bytes do not matter, also when each row of a batch has its own copy.
+/// Constants up to this size are ignored, even if each row of a batch gets its own copy.
 const SHORT_BYTES: usize = 1 << 10;
 
-/// The plan, with portions where they are needed, of what runs here.
+/// Inserts a `SplitBatchesExec` below each local node that needs one.
 pub fn fed(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     change_here(plan, &mut |node| {
         if !copies(&*node) {
@@ -47,7 +49,7 @@ pub fn fed(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     })
 }
 
-/// Whether a node copies texts of many rows of a batch before its memory is counted.
+/// Whether a node copies the strings of many rows of a batch before its memory is accounted for.
 fn copies(node: &dyn ExecutionPlan) -> bool {
     let Some(aggregate) = node.downcast_ref::<AggregateExec>() else { return node.is::<SortExec>() };
     let keeps_one = |name: &str| ["min", "max", "count", "sum", "avg", "bool_and", "bool_or"].contains(&name);
@@ -56,13 +58,13 @@ fn copies(node: &dyn ExecutionPlan) -> bool {
         || functions.any(|function| function.is_distinct() || !keeps_one(function.fun().name()))
 }
 
-/// The bytes of the constants that a node's expressions may return, for each row.
+/// Returns the bytes per row of the constants that a node's expressions may return.
 fn constants_of(node: &dyn ExecutionPlan, input: &Schema) -> DfResult<usize> {
     let mut bytes = 0_usize;
     node.apply_expressions(&mut |root| {
         root.apply(&mut |part| {
-            // What compares texts returns none. Of columns that a second step of an aggregate names nothing is known,
-            // nor wanted.
+            // Skip expressions that return no long values, such as comparisons. The columns that a final aggregate
+            // names have no type in its input, and do not matter.
             if !part.data_type(input).is_ok_and(|ty| is_long(&ty)) {
                 return Ok(TreeNodeRecursion::Jump);
             }
@@ -75,7 +77,7 @@ fn constants_of(node: &dyn ExecutionPlan, input: &Schema) -> DfResult<usize> {
     Ok(bytes)
 }
 
-/// The bytes of an expression that is the same for all rows: a literal, or a call that was too long to be made one.
+/// Returns the size of a constant expression: a literal, or a call whose result was too long to fold.
 fn constant_bytes(expr: &Arc<dyn PhysicalExpr>) -> DfResult<Option<usize>> {
     if let Some(literal) = expr.downcast_ref::<Literal>() {
         return size_of_scalar(literal.value()).map(|size| Some(size.total()));
@@ -87,18 +89,18 @@ fn constant_bytes(expr: &Arc<dyn PhysicalExpr>) -> DfResult<Option<usize>> {
     let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one_row)?;
     match expr.evaluate(&row) {
         Ok(value) => Ok(Some(size_of_array(&value.into_array(1)?).total())),
-        // It fails again where a row needs it, if one does.
+        // The error recurs at run time if a row needs the value.
         Err(_) => Ok(None),
     }
 }
 
-/// Whether rows of a node may have a long text in common.
+/// Whether the output rows of a node may share a long string.
 fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
     let schema = node.schema();
     if !schema.fields().iter().any(|field| is_long(field.data_type())) {
         return Ok(false);
     }
-    // Each row of these has its own.
+    // Each row of these nodes has its own copy.
     if node.is::<ScanExec>() || node.is::<AggregateExec>() {
         return Ok(false);
     }
@@ -123,11 +125,11 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
     node.children().into_iter().try_fold(false, |shares, child| Ok(shares || may_share(&**child)?))
 }
 
-/// Passes rows on, as many at a time as have some megabytes of texts once these are copied.
+/// Passes rows through in batches that take at most a few megabytes once their strings are copied.
 #[derive(Debug)]
 pub struct PortionsExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The bytes of what each row is given above.
+    /// The bytes of constants that the node above adds to each row.
     constants: usize,
 }
 
@@ -179,7 +181,7 @@ impl ExecutionPlan for PortionsExec {
     }
 }
 
-/// A batch in parts, all of it.
+/// Splits a batch into slices that are small enough to copy.
 fn parts(batch: RecordBatch, constants: usize) -> impl Iterator<Item = RecordBatch> {
     let mut first = 0;
     portions(&batch, constants).into_iter().map(move |rows| {

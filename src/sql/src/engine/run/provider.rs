@@ -1,4 +1,4 @@
-//! What the planner sees of the catalog: tables with their columns, row counts and indexes, and functions.
+//! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::cluster::{Schema, WHOLE_TABLE};
 use crate::engine::errors::{no_value, wrap};
@@ -35,7 +35,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A table, as the planner scans it.
+/// DataFusion's `TableProvider` for a table of the cluster.
 #[derive(Debug)]
 pub struct TableOfCluster {
     table: Arc<Table>,
@@ -44,7 +44,7 @@ pub struct TableOfCluster {
     /// The schema of these columns.
     arrow: SchemaRef,
     schema: Arc<dyn Schema>,
-    /// Numbers the scans of a statement.
+    /// The counter that numbers the scans of a statement.
     scans: Arc<AtomicU32>,
 }
 
@@ -58,7 +58,7 @@ impl TableProvider for TableOfCluster {
         TableType::Base
     }
 
-    /// Predicates choose the index range and the buckets; the filter above decides on each row all the same.
+    /// Predicates select the index range and the buckets, but the filter above still checks each row.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
         let support = |filter: &&Expr| match is_usable(&self.table, filter) {
             true => TableProviderFilterPushDown::Inexact,
@@ -87,7 +87,7 @@ impl TableProvider for TableOfCluster {
     }
 }
 
-/// SQL's types in CAST, as columns have them.
+/// Maps the SQL types in CAST to the Arrow types that columns have.
 #[derive(Debug)]
 struct Types;
 
@@ -104,14 +104,14 @@ impl TypePlanner for Types {
         }
         let ty = column_type(ty).map_err(wrap)?;
         let field = Field::new("", arrow_type(ty), true);
-        // Only what the engine's type does not say: rows of VALUES have to agree in their marks.
-        let is_told = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json);
+        // Mark only types that Arrow does not distinguish: the rows of VALUES must agree in their marks.
+        let is_plain = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json);
         let mark = || [(TYPE_MARK.to_owned(), ty.to_string())].into();
-        Ok(Some(Arc::new(if is_told { field } else { field.with_metadata(mark()) })))
+        Ok(Some(Arc::new(if is_plain { field } else { field.with_metadata(mark()) })))
     }
 }
 
-/// How many arrays a type has inside one another, and the type of what is in them.
+/// Returns the number of array dimensions of a type, and its element type.
 fn element_of(ty: &sqlparser::ast::DataType) -> (usize, &sqlparser::ast::DataType) {
     use sqlparser::ast::{ArrayElemTypeDef as Of, DataType};
     match ty {
@@ -123,7 +123,7 @@ fn element_of(ty: &sqlparser::ast::DataType) -> (usize, &sqlparser::ast::DataTyp
     }
 }
 
-/// Names, resolved against one version of the schema and the functions of the session.
+/// Resolves names for DataFusion's planner, against one version of the schema and the session's functions.
 pub struct Names<'a> {
     pub state: &'a SessionState,
     pub schema: Arc<dyn Schema>,
@@ -133,7 +133,8 @@ pub struct Names<'a> {
 }
 
 impl Names<'_> {
-    /// An expression that needs its parameters before the others have theirs.
+    /// Substitutes parameters in an expression that is evaluated during planning, before the rest of the plan gets
+    /// them.
     fn with_params(&self, expr: Expr) -> DfResult<Expr> {
         let replaced = expr.transform_up(&mut |part| {
             let Expr::Placeholder(placeholder) = &part else { return Ok(Transformed::no(part)) };
@@ -156,7 +157,7 @@ impl Names<'_> {
     }
 }
 
-/// A table whose rows are made as they are read.
+/// Creates a table whose rows are generated as they are read.
 fn streamed(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn TableSource>> {
     let schema = Arc::clone(rows.schema());
     Ok(provider_as_source(Arc::new(StreamingTable::try_new(schema, vec![Arc::new(rows)])?)))
@@ -180,7 +181,7 @@ impl ContextProvider for Names<'_> {
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> DfResult<Arc<dyn TableSource>> {
         if name.to_lowercase() != series::NAME {
-            let message = format!("function \"{name}\" does not exist, or gives no rows");
+            let message = format!("function \"{name}\" does not exist, or is not a table function");
             return Err(wrap(Error::new(Code::NoSuchFunction, message)));
         }
         let args = args.into_iter().map(|arg| self.with_params(arg)).collect::<DfResult<Vec<_>>>()?;
@@ -240,7 +241,7 @@ impl ContextProvider for Names<'_> {
     }
 }
 
-/// Every table that a plan names, in its subqueries too.
+/// Returns all tables that a plan and its subqueries scan.
 pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<TableId>> {
     let mut tables = BTreeSet::new();
     plan.apply_deep(&mut |node| {

@@ -1,7 +1,7 @@
-//! Predicates -> the part of an index, and the buckets, that hold every row they can be true for.
+//! Derives from predicates the index ranges and the buckets that contain every matching row.
 //!
-//! Only what restricts one column by literals counts: `=`, `IN`, `<`, `<=`, `>`, `>=`, `BETWEEN`, and ORs of equalities
-//! of one column. The filter itself stays above the scan, so a range may be too wide but never too narrow.
+//! Only comparisons of one column with literals are used: `=`, `IN`, `<`, `<=`, `>`, `>=`, `BETWEEN`, and ORs of
+//! equalities on one column. The filter stays above the scan, so a range may be too wide but never too narrow.
 
 use crate::cluster::{Bound, BucketRange, KeyRange, Schema};
 use crate::engine::types::value_of;
@@ -12,12 +12,12 @@ use model::{BucketId, Distribution, Table, Value, ValueSet};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many ranges one scan may have: more equalities than this become one range from the least to the greatest.
+/// The maximum number of ranges in a scan. More equalities become one range from the least to the greatest value.
 const RANGES_MAX: usize = 64;
-/// How many sharding keys are hashed at most to prune buckets.
+/// The maximum number of sharding keys that are hashed to prune buckets.
 const KEYS_MAX: usize = 4096;
 
-/// What a scan has to read.
+/// The index ranges and buckets that a scan must read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Access {
     /// The number of the index; 0 is the primary one.
@@ -26,18 +26,18 @@ pub struct Access {
     pub ranges: Vec<KeyRange>,
     /// The buckets that can have rows; None for all.
     pub buckets: Option<Vec<BucketRange>>,
-    /// The number of rows at most, when a unique key says so.
+    /// An upper bound on the number of rows, if a unique key gives one.
     pub rows_max: Option<usize>,
 }
 
 impl Access {
-    /// Access to everything, in the order of the primary index.
+    /// Returns a full scan of the primary index.
     pub fn full() -> Self {
         Self { index: 0, ranges: vec![KeyRange::default()], buckets: None, rows_max: None }
     }
 }
 
-/// What is known about one column. Values are of its type.
+/// The restrictions on one column. Values have the column's type.
 #[derive(Clone, Debug, Default)]
 struct Constraint {
     /// The values that the column may have, in order.
@@ -53,7 +53,7 @@ pub fn is_usable(table: &Table, predicate: &Expr) -> bool {
     !found.is_empty()
 }
 
-/// The narrowest access for a conjunction of predicates.
+/// Chooses the narrowest access path for a conjunction of predicates.
 pub fn access(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> Access {
     let mut known = BTreeMap::new();
     predicates.iter().for_each(|predicate| collect(table, predicate, &mut known));
@@ -103,7 +103,7 @@ impl Constraint {
     }
 }
 
-/// Values of one column have one variant; others never meet here.
+/// Compares two values of one column, which always have the same variant.
 pub fn compare(a: &Value, b: &Value) -> Ordering {
     match (a, b) {
         (Value::Boolean(a), Value::Boolean(b)) => a.cmp(b),
@@ -121,7 +121,7 @@ pub fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
-/// Adds what one predicate says to what is known by column.
+/// Adds the restrictions of one predicate to `known`, by column.
 fn collect(table: &Table, predicate: &Expr, known: &mut BTreeMap<usize, Constraint>) {
     match predicate {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
@@ -178,8 +178,8 @@ fn restrict(known: &mut BTreeMap<usize, Constraint>, column: usize, value: Value
     }
 }
 
-/// The column that every branch of an OR compares with a literal for equality, but for those that are NULL. Walks with a stack of its own: an OR of
-/// thousands is as deep as it is long.
+/// Returns the column that every non-NULL branch of an OR compares with literals for equality, and collects the
+/// literals. Uses an explicit stack, because an OR of thousands of branches is equally deep.
 fn alternatives(table: &Table, predicate: &Expr, values: &mut Vec<Value>) -> Option<usize> {
     let mut column = None;
     let mut todo = vec![predicate];
@@ -232,7 +232,7 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
     value_of(scalar, table.columns[column].ty)
 }
 
-/// The index whose key the constraints pin best, and its ranges.
+/// Chooses the index that the constraints restrict most, and its ranges.
 fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> Access {
     let primary = (0, &table.primary_key, true);
     let secondary = table.indexes.iter().map(|index| (index.id, &index.columns, index.unique));
@@ -240,7 +240,7 @@ fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> Access {
     for (index, columns, unique) in std::iter::once(primary).chain(secondary) {
         let (ranges, pinned, tail) = ranges(columns, known);
         let is_lookup = pinned == columns.len();
-        // A whole unique key first, then the longest prefix of equalities, then a range behind it.
+        // Prefer a whole unique key, then the longest prefix of equalities, then a range on the next column.
         let score = usize::from(is_lookup && unique) * 1000 + pinned * 10 + usize::from(tail);
         if score > best.1 {
             let rows_max = (is_lookup && unique).then_some(ranges.len());
@@ -250,7 +250,8 @@ fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> Access {
     best.0
 }
 
-/// Ranges over a prefix of the columns; how many columns are pinned to single values, and whether a range follows them.
+/// Returns the ranges over a prefix of the columns, the number of columns fixed by equalities, and whether a range on
+/// the next column follows.
 fn ranges(columns: &[usize], known: &BTreeMap<usize, Constraint>) -> (Vec<KeyRange>, usize, bool) {
     let mut prefixes: Vec<Vec<Value>> = vec![Vec::new()];
     let mut pinned = 0;
@@ -283,7 +284,7 @@ fn ranges(columns: &[usize], known: &BTreeMap<usize, Constraint>) -> (Vec<KeyRan
 
 type Ends = (Option<(Value, bool)>, Option<(Value, bool)>);
 
-/// The bounds of a column: as compared, or from the least to the greatest of its values.
+/// Returns the bounds of a column: those of its comparisons, or its least and greatest listed value.
 fn extent(constraint: &Constraint) -> Ends {
     match constraint.values.as_deref() {
         Some([first, .., last]) => (Some((first.clone(), true)), Some((last.clone(), true))),
@@ -292,7 +293,7 @@ fn extent(constraint: &Constraint) -> Ends {
     }
 }
 
-/// The buckets of all combinations of sharding key values; None when some column is not pinned.
+/// Returns the buckets of all combinations of sharding key values; None if some column is not fixed by equalities.
 fn buckets(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>, count: u32) -> Option<Vec<BucketRange>> {
     let mut keys: Vec<Vec<&Value>> = vec![Vec::new()];
     for column in key {
@@ -308,7 +309,7 @@ fn buckets(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>, co
     Some(merge(found?))
 }
 
-/// The buckets of the tiers that the table's rules leave; None when nothing is known of their column.
+/// Returns the buckets of the tiers that the table's rules allow; None if their column is unrestricted.
 fn tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> Option<Vec<BucketRange>> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
     let tiering = table.location.present.as_ref().filter(|tiering| !tiering.rules.is_empty())?;
@@ -326,7 +327,7 @@ fn tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> O
     )
 }
 
-/// Neighbouring buckets as one range.
+/// Merges adjacent buckets into ranges.
 pub fn merge(buckets: BTreeSet<BucketId>) -> Vec<BucketRange> {
     let mut ranges: Vec<BucketRange> = Vec::new();
     for bucket in buckets {
@@ -338,7 +339,7 @@ pub fn merge(buckets: BTreeSet<BucketId>) -> Vec<BucketRange> {
     ranges
 }
 
-/// The bucket of a range whose equal bounds contain the sharding key.
+/// Returns the bucket of a range whose bounds fix the whole sharding key.
 pub fn bucket_of_range(table: &Table, index: u32, key: &[usize], range: &KeyRange, count: u32) -> Option<BucketId> {
     let (lower, upper) = (range.lower.as_ref()?, range.upper.as_ref()?);
     let columns = index_columns(table, index);
@@ -351,7 +352,7 @@ pub fn bucket_of_range(table: &Table, index: u32, key: &[usize], range: &KeyRang
     sharding::bucket_of_key(table, count, &values?).ok()
 }
 
-/// The key columns of an index; 0 is the primary one.
+/// Returns the key columns of an index; 0 is the primary one.
 pub fn index_columns(table: &Table, index: u32) -> &[usize] {
     match table.indexes.iter().find(|i| i.id == index) {
         Some(index) => &index.columns,

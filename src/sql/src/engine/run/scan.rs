@@ -1,7 +1,7 @@
-//! The leaf of every plan: reads stored tuples of one table in this process and decodes the wanted columns.
+//! The table scan: reads the stored tuples of one table in this process and decodes the projected columns.
 //!
-//! Of a sharded table it reads the buckets that its site names; of a global one all rows, anywhere. While one slice is
-//! decoded and computed on, the next is already asked for.
+//! For a sharded table it reads the buckets that its site lists; for a global table it reads all rows. The next slice
+//! of tuples is requested while the current one is decoded and processed.
 
 use crate::cluster::{Bound, BucketRange, Columnar, KeyRange, Moment, Scan, ScanRequest, TupleBatch};
 use crate::engine::errors::wrap;
@@ -32,17 +32,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// Rows of a key that is not unique, and bytes of a value, when nothing better is known.
+/// Default estimates: the rows per key of a non-unique index, and the bytes per value.
 const ROWS_PER_KEY: u64 = 100;
 const VALUE_BYTES: u64 = 16;
-/// Keys that are looked up to see how many rows they have, and the rows at which that is enough.
+/// The number of keys sampled to estimate rows per key, and the row count at which sampling gives up.
 const SAMPLE_KEYS: usize = 16;
 const SAMPLE_ROWS_MAX: usize = 2048;
-/// The metric of keys that were looked up.
+/// The metric that counts keys that were looked up.
 const LOOKUPS: &str = "lookups";
-/// The metric of rows that the storage had the columns of.
+/// The metric that counts rows served from the storage's column cache.
 const COLUMNAR_ROWS: &str = "columnar_rows";
-/// How many rows without columns a batch has at most.
+/// The maximum number of rows in a batch without columns.
 const COUNTED_ROWS_MAX: usize = 8192;
 
 /// Reads one table.
@@ -55,9 +55,9 @@ pub struct ScanExec {
     pub projection: Vec<usize>,
     pub access: Access,
     pub fetch: Option<usize>,
-    /// About how many rows there are in the whole table.
+    /// The estimated number of rows in the whole table.
     pub table_rows: Option<u64>,
-    /// The keys of a join that this scan is the other side of.
+    /// The keys to look up, if this scan is the probe side of a join.
     keys: Option<Arc<Keys>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -91,17 +91,17 @@ impl ScanExec {
         })
     }
 
-    /// The scan for a table of about this many rows.
+    /// Sets the estimated number of rows in the table.
     pub fn of_rows(self, table_rows: Option<u64>) -> Self {
         Self { table_rows, ..self }
     }
 
-    /// The scan as the other side of a join. Its metrics are its own.
+    /// Makes the scan the probe side of a lookup join, with new metrics.
     pub fn by_keys(self, keys: Arc<Keys>) -> Self {
         Self { keys: Some(keys), metrics: ExecutionPlanMetricsSet::new(), ..self }
     }
 
-    /// About how many rows this scan reads in the whole cluster.
+    /// Estimates the number of rows that this scan reads in the whole cluster.
     pub fn rows(&self) -> Option<u64> {
         let table_rows = self.table_rows?;
         let by_key = match self.access.rows_max {
@@ -113,8 +113,8 @@ impl ScanExec {
         Some(table_rows.min(by_key.unwrap_or(u64::MAX)).min(fetch))
     }
 
-    /// The requests that this scan makes of the storage, given the buckets to read: one, unless rows of several ranges could
-    /// be in any bucket of a primary index, which begins with the bucket.
+    /// Builds the storage requests for these ranges and buckets. There is one request, unless several ranges of the
+    /// primary index could be in any bucket: that index begins with the bucket, so each range needs its own request.
     fn requests(&self, index: u32, ranges: &[KeyRange], buckets: &[BucketRange]) -> VecDeque<ScanRequest> {
         let is_global = self.table.is_global();
         let is_here = |range: &&KeyRange| match range.bucket {
@@ -146,31 +146,31 @@ impl ScanExec {
 }
 
 impl ScanExec {
-    /// Whether ranges are read one after the other.
+    /// Whether each range needs its own request.
     fn is_split(&self, index: u32, ranges: &[KeyRange]) -> bool {
         let by_bucket = index == 0 && !self.table.is_global();
         by_bucket && ranges.len() > 1 && ranges.iter().any(|range| range.bucket.is_none())
     }
 
-    /// How many scans of the storage have to see one snapshot.
+    /// Returns the number of storage scans, which must all use one read view.
     pub fn scans(&self) -> usize {
         if self.is_split(self.access.index, &self.access.ranges) { self.access.ranges.len() } else { 1 }
     }
 
-    /// The requests of a scan by a join's keys: those that look them up, or that read everything when this is less.
+    /// Chooses the requests of a join's probe side: lookups of the keys, or a full scan if that is cheaper.
     fn choose(
         &self,
         keys: Arc<Keys>,
         buckets: Vec<BucketRange>,
         site: &Arc<Site>,
-        moment: &Arc<Moment>,
+        read_view: &Arc<Moment>,
         partition: usize,
     ) -> BoxFuture<'static, Result<VecDeque<ScanRequest>>> {
-        let (scan, site, moment) = (self.clone(), site.clone(), moment.clone());
+        let (scan, site, read_view) = (self.clone(), site.clone(), read_view.clone());
         let lookups = MetricBuilder::new(&self.metrics).counter(LOOKUPS, partition);
         async move {
             if let Some(ranges) = keys.ranges()
-                && (keys.is_unique || scan.is_worth_it(&keys, &ranges, &buckets, &site, &moment).await?)
+                && (keys.is_unique || scan.is_worth_it(&keys, &ranges, &buckets, &site, &read_view).await?)
             {
                 let requests = scan.requests(keys.index, &ranges, &buckets);
                 lookups.add(requests.iter().map(|request| request.ranges.len()).sum());
@@ -181,21 +181,21 @@ impl ScanExec {
         .boxed()
     }
 
-    /// Whether looking up the keys costs less than reading everything, judged by some of them.
+    /// Whether looking up the keys is cheaper than a full scan, judging by a sample of them.
     async fn is_worth_it(
         &self,
         keys: &Keys,
         ranges: &[KeyRange],
         buckets: &[BucketRange],
         site: &Site,
-        moment: &Arc<Moment>,
+        read_view: &Arc<Moment>,
     ) -> Result<bool> {
         let step = ranges.len().div_ceil(SAMPLE_KEYS).max(1);
         let sample: Vec<KeyRange> = ranges.iter().step_by(step).cloned().collect();
         let (mut rows, count) = (0, sample.len().max(1) as u64);
         for request in self.requests(keys.index, &sample, buckets) {
             let request = ScanRequest { rows_max: Some(SAMPLE_ROWS_MAX), count_only: false, ..request };
-            let mut scan = site.cluster.scan(request, moment.clone()).await?;
+            let mut scan = site.cluster.scan(request, read_view.clone()).await?;
             while let Some(slice) = scan.next().await? {
                 rows += slice.rows() as u64;
             }
@@ -205,17 +205,17 @@ impl ScanExec {
     }
 }
 
-/// Whether a range is one key, or a part of one.
+/// Whether a range is an equality on a key or a key prefix.
 fn is_key(range: &KeyRange) -> bool {
     range.lower.is_some() && range.lower == range.upper
 }
 
-/// Where a range begins.
+/// Returns the lower bound of a range.
 fn first_key(range: &KeyRange) -> &[Value] {
     range.lower.as_ref().map_or(&[], |bound| &bound.values)
 }
 
-/// The buckets of ranges that have one each, sorted and without overlaps.
+/// Returns the buckets of the ranges, sorted and merged; None unless each range has a bucket.
 fn buckets_of(ranges: &[KeyRange]) -> Option<Vec<BucketRange>> {
     ranges.iter().map(|range| range.bucket).collect::<Option<_>>().map(merge)
 }
@@ -255,7 +255,7 @@ fn show_buckets(range: &BucketRange) -> String {
     if range.first == range.last { range.first.to_string() } else { range.to_string() }
 }
 
-/// A list as people read it: its first members, and how many more.
+/// Formats a list for display: its first items and, if there are more, the total count.
 fn shorten(list: &[String]) -> String {
     const SHOWN_MAX: usize = 8;
     let shown = list.iter().take(SHOWN_MAX).cloned().collect::<Vec<_>>().join(", ");
@@ -340,7 +340,7 @@ impl ExecutionPlan for ScanExec {
         Some(self.metrics.clone_inner())
     }
 
-    /// Never exact: the engine would answer count(*) from it.
+    /// The statistics are never exact, or DataFusion would compute count(*) from them.
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
         let schema = self.schema();
         let Some(rows) = self.rows() else { return Ok(Arc::new(Statistics::new_unknown(&schema))) };
@@ -355,7 +355,7 @@ impl ExecutionPlan for ScanExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = Site::of(&context)?;
         let buckets = site.buckets.get(&self.id).map_or(&[][..], Vec::as_slice);
-        let moment = site.moment.clone().ok_or_else(|| wrap(Error::internal("a scan outside of any moment")))?;
+        let moment = site.moment.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
         let (requests, choice) = match &self.keys {
             Some(keys) => {
                 (VecDeque::new(), Some(self.choose(keys.clone(), buckets.to_vec(), &site, &moment, partition)))
@@ -378,19 +378,19 @@ impl ExecutionPlan for ScanExec {
     }
 }
 
-/// The response to a request for a slice, with the scan it came from, when there is more to come.
+/// The next slice with the scan that returned it; None at the end of the scan.
 type Slice = Result<Option<(Box<dyn Scan>, TupleBatch)>>;
 
 /// Runs the requests one after the other.
 struct ScanStream {
     requests: VecDeque<ScanRequest>,
-    /// The choice of the requests, made once the first row is asked for.
+    /// The pending choice of requests, made when the stream is first polled.
     choice: Option<BoxFuture<'static, Result<VecDeque<ScanRequest>>>>,
     site: Arc<Site>,
     moment: Arc<Moment>,
     decoder: Decoder,
     rows_left: usize,
-    /// Rows that were counted and are to be given yet.
+    /// Rows that the storage only counted, and that are yet to be returned.
     counted: usize,
     metrics: BaselineMetrics,
     columnar_rows: Count,
@@ -398,7 +398,7 @@ struct ScanStream {
 }
 
 impl ScanStream {
-    /// Asks for the first slice of the next request; false when there is none.
+    /// Requests the first slice of the next request; false if none is left.
     fn open_next(&mut self) -> bool {
         let Some(request) = self.requests.pop_front() else { return false };
         let (site, moment) = (self.site.clone(), self.moment.clone());
@@ -412,7 +412,7 @@ impl ScanStream {
         true
     }
 
-    /// The next of the rows that were counted.
+    /// Returns the next batch of counted rows, which has no columns.
     fn give_counted(&mut self) -> DfResult<RecordBatch> {
         let rows = self.counted.min(COUNTED_ROWS_MAX).min(self.rows_left);
         self.counted -= rows;
@@ -479,9 +479,9 @@ impl Stream for ScanStream {
                     if slice.rows() < this.rows_left {
                         let mut next = next_slice(scan).boxed();
                         // Polled once so that the storage works on it while this slice is decoded. A future that is
-                        // done already must not be polled again, so its answer is kept.
+                        // done already must not be polled again, so its result is kept.
                         this.pending = Some(match next.as_mut().poll(context) {
-                            Poll::Ready(answer) => std::future::ready(answer).boxed(),
+                            Poll::Ready(result) => std::future::ready(result).boxed(),
                             Poll::Pending => next,
                         });
                     } else {

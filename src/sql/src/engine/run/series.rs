@@ -1,4 +1,5 @@
-//! `generate_series(first, last [, step])` in FROM: numbers or times that are made as they are read, at the router.
+//! `generate_series(first, last [, step])` in FROM. Its numbers or timestamps are generated on the router as they are
+//! read.
 
 pub use crate::engine::functions::series::NAME;
 use crate::engine::functions::series::{Range, as_type, between, type_between, wrong};
@@ -15,16 +16,16 @@ use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream::iter;
 use std::sync::Arc;
 
-/// A series of constants.
+/// A series with constant bounds and step.
 #[derive(Clone, Debug)]
 pub struct Series {
     schema: SchemaRef,
-    /// The numbers of the series; None for one without numbers.
+    /// The values of the series; None if it is empty.
     range: Option<Range>,
 }
 
 impl Series {
-    /// The series of a call's arguments, which are constants.
+    /// Creates the series from the constant arguments of a call.
     ///
     /// Errors: `WrongType`, `Argument` for a step of 0.
     pub fn called(state: &SessionState, args: &[Expr]) -> DfResult<Self> {
@@ -35,7 +36,7 @@ impl Series {
     }
 }
 
-/// The value of a constant.
+/// Evaluates a constant argument.
 fn value(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> {
     if arg.any_column_refs() || arg.contains_outer() {
         return Err(wrong());

@@ -1,4 +1,4 @@
-//! Where a plan runs: what its leaves find in the task context.
+//! The execution context of a plan in this process, which its leaves get from DataFusion's task context.
 
 use crate::cluster::{BucketRange, Cluster, Moment, Schema};
 use crate::engine::errors::wrap;
@@ -14,25 +14,25 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-/// A plan's surroundings in this process: the router's for the whole query, or a storage's for one fragment.
+/// The context in which a plan runs: the router's for a whole query, or a storage's for one fragment.
 pub struct Site {
     pub cluster: Arc<dyn Cluster>,
     pub schema: Arc<dyn Schema>,
     pub deadline: Instant,
     pub memory_bytes_max: usize,
-    /// Which buckets each scan of a sharded table reads here, by the scan's number.
+    /// The buckets that each scan of a sharded table reads here, by scan id.
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
-    /// Rows that the router sent along, by their number.
+    /// The rows that the router broadcast, by id.
     pub shipped: BTreeMap<u32, Arc<Vec<RecordBatch>>>,
-    /// Whether fragments are to return their plans with metrics.
+    /// Whether fragments must return their plans with metrics.
     pub analyze: bool,
-    /// The snapshot that the scans of this plan see together; None for a plan that scans nothing here.
+    /// The read view that all scans of this plan use; None for a plan that scans nothing here.
     pub moment: Option<Arc<Moment>>,
-    /// Set when the query has several parts that must see one snapshot of each replicaset.
+    /// Set if the query has several parts, which must use one read view on each replicaset.
     pub shared: Option<Arc<SharedMoments>>,
-    /// Set when rows to be sent along turned out too many; the query is then planned again without sending any.
+    /// Set if a broadcast input turned out too large. The query is then planned again without broadcasting.
     pub shipping_failed: Arc<AtomicBool>,
-    /// Set when the plan is not waited for any more.
+    /// Set when the query is cancelled or finished.
     pub stop: Stop,
 }
 
@@ -45,10 +45,10 @@ impl std::fmt::Debug for Site {
 impl Site {
     pub fn of(context: &TaskContext) -> DfResult<Arc<Site>> {
         let site = context.session_config().get_extension::<Site>();
-        site.ok_or_else(|| wrap(Error::internal("a plan runs outside of any site")))
+        site.ok_or_else(|| wrap(Error::internal("a plan has no execution site")))
     }
 
-    /// The site for one fragment in this process.
+    /// Creates the site for one fragment in this process.
     pub fn for_fragment(
         &self,
         buckets: BTreeMap<u32, Vec<BucketRange>>,
@@ -69,14 +69,14 @@ impl Site {
         }
     }
 
-    /// The site with the snapshot in which `plan` is to run here.
+    /// Returns a copy of the site with a read view opened for `plan`.
     pub fn at_moment(&self, plan: &Arc<dyn ExecutionPlan>) -> Self {
         let moment = moments::begin(self, plan);
         Self { moment, ..self.for_fragment(self.buckets.clone(), self.shipped.clone()) }
     }
 }
 
-/// The context with another site.
+/// Returns a copy of the task context with another site.
 pub fn at_site(context: &TaskContext, site: Site) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_extension(Arc::new(site));
     Arc::new(TaskContext::new(

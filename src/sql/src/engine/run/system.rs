@@ -1,4 +1,4 @@
-//! Tables that the system fills, in FROM: their rows are made as the query runs, on the instance that was asked.
+//! System tables in FROM. Their rows are generated when the query runs, on the instance that received it.
 
 use crate::cluster::{Schema, SystemColumns};
 use crate::engine::errors::wrap;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub struct SystemRows {
     arrow: SchemaRef,
     schema: Arc<dyn Schema>,
-    /// The schema's name and the table's.
+    /// The schema name and the table name.
     name: (String, String),
 }
 

@@ -1,7 +1,8 @@
-//! Joins that end when their query is over. A join looks for pairs of rows in one step until it has a batch of them;
-//! when its condition holds for few, or none, or each row comes out once however many it meets, that step has no end,
-//! and the thread it takes is lost to other queries. So the condition checks now and then whether the query is over; of
-//! a join without one it is TRUE.
+//! Makes joins cancellable.
+//!
+//! A join searches for matching rows within one poll until it has a full batch. If its condition is rarely or never
+//! true, or it returns each row at most once (a semi join), that poll can take unbounded time and block the thread. So
+//! the join condition is wrapped in a check for cancellation and timeout. A join without a condition gets TRUE.
 
 use crate::engine::errors::wrap;
 use crate::engine::run::gather::change_here;
@@ -24,11 +25,11 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The plan, with its joins watched that run at this site: those of a gather's fragment run at others.
+/// Adds cancellation checks to the joins that run at this site. Skips the fragments of gathers.
 pub fn joins(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
     change_here(plan, &mut |node| {
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-            // Pairs that come out are a batch soon.
+            // Such a join returns every matching pair, so it soon fills a batch.
             if join.filter().is_none() && shows_pairs(*join.join_type()) {
                 return Ok(node);
             }
@@ -57,7 +58,7 @@ fn watched(filter: &JoinFilter, site: &Site) -> JoinFilter {
     JoinFilter::new(Arc::new(watched), filter.column_indices().to_vec(), filter.schema().clone())
 }
 
-/// A condition that fails when the query is over.
+/// A join condition that fails once the query is cancelled or has timed out.
 #[derive(Debug)]
 struct Watched {
     condition: Arc<dyn PhysicalExpr>,
@@ -68,10 +69,10 @@ struct Watched {
 impl Watched {
     fn look(&self) -> DfResult<()> {
         if self.stop.is_set() {
-            return Err(wrap(Error::new(Code::Cancelled, "the client does not wait for the query any more")));
+            return Err(wrap(Error::new(Code::Cancelled, "the client is no longer waiting for the query")));
         }
         if Instant::now() >= self.deadline {
-            return Err(wrap(Error::new(Code::Timeout, "the query took longer than it may")));
+            return Err(wrap(Error::new(Code::Timeout, "the query timed out")));
         }
         Ok(())
     }

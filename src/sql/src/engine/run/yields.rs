@@ -1,6 +1,8 @@
-//! Where a plan lets other tasks run. The engine puts a node that does above each scan and each join, and such a node keeps a
-//! unit of what its task may do at a time while it asks the node below. With more of them inside one another than a task has
-//! units, which are 128, nothing below is ever asked: a join of 150 tables took its whole time and had no row.
+//! Limits the nesting of `CooperativeExec` nodes, at which a plan yields to other tasks.
+//!
+//! There is one above each scan and each join, and each holds one unit of its tokio task's budget while it polls its
+//! input. The budget is 128 units, so with deeper nesting the leaves are never polled: a join of 150 tables would time
+//! out without a row.
 
 use crate::engine::run::gather::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
@@ -10,10 +12,10 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::coop::CooperativeExec;
 use std::sync::Arc;
 
-/// How many such nodes may be inside one another, but for those above scans.
+/// The maximum nesting of such nodes, not counting those directly above scans.
 const NESTED_MAX: usize = 32;
 
-/// Takes the nodes away that are too deep. Runs after the rule that puts them in.
+/// Removes the nodes that are nested too deeply. Runs after the rule that inserts them.
 #[derive(Debug)]
 pub struct YieldsApart;
 

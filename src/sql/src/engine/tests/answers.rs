@@ -1,9 +1,9 @@
-//! The same result from any number of replicasets, from any node, and from the query engine alone.
+//! Queries give the same result on any number of replicasets, from any node, and in DataFusion alone.
 
 use crate::engine::tests::{Fixture, input, shown};
 use model::{Code, Value};
 
-/// One statement a line; those with an ORDER BY that fixes the order are compared in order.
+/// One statement per line. The results of those marked `-- ordered` are compared in order.
 const QUERIES: &str = include_str!("queries.sql");
 
 fn is_ordered(sql: &str) -> bool {
@@ -11,7 +11,7 @@ fn is_ordered(sql: &str) -> bool {
 }
 
 #[test]
-fn every_query_has_one_answer() {
+fn results_do_not_depend_on_sharding() {
     let oracle = Fixture::oracle();
     let clusters: Vec<Fixture> = (1..=3).map(Fixture::filled).collect();
     let mut failures = Vec::new();
@@ -57,7 +57,7 @@ fn brief(rows: &model::Result<Vec<Vec<String>>>) -> String {
 }
 
 #[test]
-fn rows_that_are_too_many_to_send_along_come_to_the_router() {
+fn an_oversized_broadcast_falls_back_to_a_join_on_the_router() {
     let sql = "SELECT count(*), max(length(i.big)) FROM line l \
                JOIN (SELECT id, repeat(name, 10000) AS big FROM item) i ON l.item_id = i.id";
     let cluster = Fixture::filled(2);
@@ -66,14 +66,14 @@ fn rows_that_are_too_many_to_send_along_come_to_the_router() {
 }
 
 #[test]
-fn parameters_stand_for_values() {
+fn parameters_are_substituted() {
     let cluster = Fixture::filled(2);
     let mut query = input("SELECT name FROM item WHERE id = $1 AND price > $2");
     query.params = vec![Value::Integer(5), Value::Decimal(model::Decimal::new(-1, 0))];
     assert_eq!(shown(&cluster.run_at(0, query).unwrap()).len(), 1);
     let error = cluster.run_at(0, input("SELECT name FROM item WHERE id = $1")).unwrap_err();
     assert_eq!(error.code, Code::Argument, "{error}");
-    // A series is made of its arguments before the others are looked at.
+    // The arguments of a series are evaluated before the other parameters are substituted.
     let mut series = input("SELECT g + $3 FROM generate_series($1, $2 * 2) g");
     let error = cluster.run_at(0, series.clone()).unwrap_err();
     assert_eq!(error.code, Code::Argument, "{error}");
@@ -105,7 +105,7 @@ fn columns_have_the_names_and_types_that_users_expect() {
 }
 
 #[test]
-fn rows_become_messagepack() {
+fn rows_are_encoded_as_messagepack() {
     use model::msgpack::Reader;
     let cluster = Fixture::filled(2);
     let output =

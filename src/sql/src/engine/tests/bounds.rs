@@ -1,4 +1,4 @@
-//! Statements that are too much: a result or a clear error, and never more stack than the threads have.
+//! Oversized statements give a result or a clear error, and never overflow the stack of a query thread.
 
 use crate::engine::tests::{Fixture, input, shown, threads};
 use crate::front::statement::Statement;
@@ -7,7 +7,7 @@ use model::{Code, Result};
 use std::time::{Duration, Instant};
 
 impl Fixture {
-    /// Parses as the front does, with its limits, and runs; all of it on a deep thread. Returns the number of rows.
+    /// Parses a statement with the front end's limits and runs it, both on a query thread. Returns the number of rows.
     fn run_text(&self, sql: String) -> Result<usize> {
         let (engine, cluster) = (self.engine.clone(), self.cluster.node(0));
         let run = async move {
@@ -23,11 +23,11 @@ impl Fixture {
 }
 
 impl Fixture {
-    /// Tasks end shortly after their query.
+    /// Waits until the engine has released all memory. Tasks stop shortly after their query.
     fn assert_over(&self) {
         let deadline = Instant::now() + Duration::from_secs(20);
         while self.engine.memory_bytes() > 0 {
-            assert!(Instant::now() < deadline, "memory is not given back");
+            assert!(Instant::now() < deadline, "memory was not released");
             std::thread::yield_now();
         }
     }
@@ -43,28 +43,28 @@ fn assert_bounded(result: Result<usize>, rows: usize) {
 }
 
 #[test]
-fn ten_thousand_ors_are_answered() {
+fn a_query_with_ten_thousand_ors_runs() {
     let fixture = Fixture::filled(2);
     let ors: Vec<String> = (1..=10_000).map(|n| format!("id = {n}")).collect();
     assert_eq!(fixture.run_text(format!("SELECT id FROM item WHERE {}", ors.join(" OR "))).unwrap(), 240);
 }
 
 #[test]
-fn ors_of_different_columns_are_answered() {
+fn a_long_or_over_different_columns_runs() {
     let fixture = Fixture::filled(2);
     let ors: Vec<String> = (1..=2000).map(|n| format!("(id = {n} AND price < {})", 1000 - n)).collect();
     assert!(fixture.run_text(format!("SELECT id FROM item WHERE {}", ors.join(" OR "))).unwrap() > 0);
 }
 
 #[test]
-fn long_lists_of_values_are_answered() {
+fn a_long_in_list_runs() {
     let fixture = Fixture::filled(2);
     let list: Vec<String> = (1..=50_000).map(|n| n.to_string()).collect();
     assert_eq!(fixture.run_text(format!("SELECT id FROM item WHERE id IN ({})", list.join(", "))).unwrap(), 240);
 }
 
 #[test]
-fn five_hundred_parentheses_are_answered_or_refused() {
+fn deeply_nested_parentheses_run_or_fail_cleanly() {
     let fixture = Fixture::filled(2);
     for depth in [20, 40, 120, 500] {
         let sql = format!("SELECT id FROM item WHERE {}id = 7{}", "(".repeat(depth), ")".repeat(depth));
@@ -73,7 +73,7 @@ fn five_hundred_parentheses_are_answered_or_refused() {
 }
 
 #[test]
-fn deep_arithmetic_is_answered() {
+fn deep_arithmetic_runs_or_fails_cleanly() {
     let fixture = Fixture::filled(2);
     for length in [500, 1000, 2000, 4000] {
         let began = Instant::now();
@@ -86,7 +86,7 @@ fn deep_arithmetic_is_answered() {
 }
 
 #[test]
-fn nested_queries_and_long_unions_are_answered() {
+fn nested_queries_and_long_unions_run_or_fail_cleanly() {
     let fixture = Fixture::filled(2);
     for depth in [5, 12, 18] {
         let nested = |sql: String, _| format!("SELECT id FROM ({sql}) s WHERE id > 0");
@@ -102,7 +102,7 @@ fn nested_queries_and_long_unions_are_answered() {
 }
 
 #[test]
-fn results_and_memory_are_bounded() {
+fn row_and_memory_limits_are_enforced() {
     let fixture = Fixture::filled(2);
     let mut few = input("SELECT a.id FROM item a, item b");
     few.limits.rows_max = 1000;
@@ -111,7 +111,7 @@ fn results_and_memory_are_bounded() {
     little.limits.memory_bytes_max = 1 << 20;
     let error = fixture.run_at(0, little).unwrap_err();
     assert_eq!(error.code, Code::LimitExceeded, "{error}");
-    // What is collected counts as well.
+    // The collected result counts too.
     let mut wide = input("SELECT a.name || b.name || c.label || a.name || b.name FROM item a, item b, kind c");
     wide.limits.memory_bytes_max = 1 << 20;
     wide.limits.rows_max = usize::MAX;
@@ -120,8 +120,8 @@ fn results_and_memory_are_bounded() {
     fixture.assert_over();
 }
 
-/// Some 10^9 pairs of which none is wanted, or each row once, looked for at the router, at the storages and among rows of one key.
-/// LIMIT keeps joins apart.
+/// Joins that examine some 10^9 pairs and return none, or each row once: on the router, on the storages, and among rows
+/// with one key. LIMIT keeps the optimiser from merging the joins.
 const ENDLESS: [&str; 4] = [
     "SELECT count(*) FROM (SELECT a.id FROM item a, item b LIMIT 57000) l
      JOIN (SELECT c.id FROM item c, item d LIMIT 57000) r ON l.id > r.id + 100000",
@@ -135,7 +135,7 @@ const ENDLESS: [&str; 4] = [
 ];
 
 #[test]
-fn a_join_that_finds_nothing_ends_at_its_deadline() {
+fn a_join_without_matches_times_out() {
     for replicasets in [1, 2] {
         let fixture = Fixture::filled(replicasets);
         for sql in ENDLESS {
@@ -149,7 +149,7 @@ fn a_join_that_finds_nothing_ends_at_its_deadline() {
 }
 
 #[test]
-fn a_join_that_finds_nothing_can_be_stopped() {
+fn a_join_without_matches_can_be_cancelled() {
     let fixture = Fixture::filled(2);
     let endless = input(ENDLESS[0]);
     let (engine, cluster, stop) = (fixture.engine.clone(), fixture.cluster.node(0), endless.stop.clone());

@@ -1,4 +1,4 @@
-//! Storages that are silent, break off, answer nonsense or fail; readers that go away.
+//! Queries whose storages hang, disconnect, send garbage or fail, and queries that their callers abandon.
 
 use crate::cluster::{Cluster, Frames, Moment, RowChange, Scan, ScanRequest, Schema};
 use crate::engine::tests::{Fixture, input, threads};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// What the other replicaset does with fragments.
+/// The way in which the other replicaset fails to run fragments.
 #[derive(Clone, Copy)]
 enum Fault {
     Silent,
@@ -20,7 +20,7 @@ enum Fault {
     BreaksOffLate,
 }
 
-/// A node of a good cluster, whose connections are not.
+/// A node of a healthy cluster, with faulty connections to the others.
 struct Faulty {
     inner: Arc<dyn Cluster>,
     fault: Fault,
@@ -28,7 +28,7 @@ struct Faulty {
     waiting: Arc<Notify>,
 }
 
-/// Frames that count themselves.
+/// A faulty stream of frames, counted in `open` until it is dropped.
 struct FaultyFrames {
     inner: Option<Box<dyn Frames>>,
     fault: Fault,
@@ -129,11 +129,11 @@ impl Scene {
         threads().block_on(async { threads().spawn(run).await.unwrap() })
     }
 
-    /// Waits until all fragments and scans are closed: tasks end shortly after their query.
+    /// Waits until all fragments and scans are closed. Tasks stop shortly after their query.
     fn assert_closed(&self) {
         let deadline = Instant::now() + Duration::from_secs(20);
         while self.open.load(Ordering::SeqCst) + self.fixture.cluster.scans_open() > 0 {
-            assert!(Instant::now() < deadline, "something stays open");
+            assert!(Instant::now() < deadline, "a fragment or a scan is still open");
             std::thread::yield_now();
         }
     }
@@ -143,7 +143,7 @@ const ALL: &str = "SELECT id FROM item";
 const LONG: Duration = Duration::from_secs(60);
 
 #[test]
-fn a_silent_storage_ends_in_a_timeout() {
+fn an_unresponsive_storage_causes_a_timeout() {
     let scene = scene(Fault::Silent);
     for sql in [
         ALL,
@@ -158,7 +158,7 @@ fn a_silent_storage_ends_in_a_timeout() {
 }
 
 #[test]
-fn a_query_that_nobody_waits_for_is_cancelled() {
+fn an_abandoned_query_is_cancelled() {
     let scene = scene(Fault::Silent);
     let (engine, cluster) = (scene.fixture.engine.clone(), scene.cluster.clone());
     threads().block_on(async {
@@ -171,7 +171,7 @@ fn a_query_that_nobody_waits_for_is_cancelled() {
 }
 
 #[test]
-fn what_breaks_is_an_error_not_fewer_rows() {
+fn a_failed_fragment_gives_an_error_not_a_partial_result() {
     for (fault, code) in [
         (Fault::BreaksOff, Code::Unreachable),
         (Fault::BreaksOffLate, Code::Unreachable),
@@ -188,13 +188,13 @@ fn what_breaks_is_an_error_not_fewer_rows() {
 }
 
 #[test]
-fn a_fragment_of_another_schema_is_refused() {
+fn a_fragment_planned_on_another_schema_is_rejected() {
     let fixture = Fixture::filled(2);
     let other = Fixture::new(2);
     let mut tables = crate::engine::tests::tables();
     tables.reverse();
     tables.into_iter().for_each(|(table, rows)| other.cluster.create(table, rows));
-    // The router's catalog is one, the storage's another.
+    // The router and the storage have different catalogs.
     struct Crossed(Arc<dyn Cluster>, Arc<dyn Cluster>);
     #[async_trait]
     impl Cluster for Crossed {
@@ -233,7 +233,7 @@ fn a_fragment_of_another_schema_is_refused() {
 }
 
 #[test]
-fn any_bytes_as_a_request_are_an_error() {
+fn arbitrary_bytes_are_rejected_as_a_request() {
     use proptest::prelude::*;
     use proptest::test_runner::{Config, TestRunner};
     let fixture = Fixture::filled(1);

@@ -1,4 +1,5 @@
-//! Every function on any number of arguments of any kind: a result or an error that names what is wrong, never a panic.
+//! Calls every function with various numbers and types of arguments. Each call gives a result or a clear error, never a
+//! panic.
 
 use crate::engine::session::Session;
 use crate::engine::tests::Fixture;
@@ -13,7 +14,7 @@ const ROW: &str =
 const KINDS: [&str; 9] = ["i", "t", "j", "d", "n", "b", "z", "y", "a"];
 const ARGS_MAX: usize = 4;
 
-/// No argument; the same one several times; and each kind followed by others.
+/// Returns the argument lists to try: none, one type repeated, and each type followed by others.
 fn lists() -> BTreeSet<String> {
     let mut lists = BTreeSet::from([String::new()]);
     for count in 1..=ARGS_MAX {
@@ -28,7 +29,7 @@ fn lists() -> BTreeSet<String> {
 }
 
 #[test]
-fn no_function_panics_on_what_it_does_not_take() {
+fn no_function_panics_on_invalid_arguments() {
     let session = Session::new();
     let [scalars, aggregates, windows] = session.function_names();
     let calls = scalars.iter().chain(&aggregates).map(|name| (name, ""));

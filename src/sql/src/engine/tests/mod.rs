@@ -1,5 +1,5 @@
-//! The engine over clusters in memory: the same tables on one, two and three replicasets, and once more as global tables,
-//! where the query engine works alone. All four have to agree.
+//! Tests of the engine on in-memory clusters. The same tables are sharded over one, two and three replicasets, and also
+//! created as global tables, where DataFusion works alone. All four must give the same results.
 
 mod answers;
 mod bounds;
@@ -23,13 +23,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// One pool of deep threads for all tests.
+/// Returns the pool of query threads that all tests share.
 pub fn threads() -> &'static Runtime {
     static THREADS: OnceLock<Runtime> = OnceLock::new();
     THREADS.get_or_init(|| runtime(2).unwrap())
 }
 
-/// A cluster in memory with an engine that runs its fragments.
+/// An in-memory cluster with an engine that runs its fragments.
 pub struct Fixture {
     pub cluster: MemoryCluster,
     pub engine: Arc<Engine>,
@@ -46,14 +46,14 @@ impl Fixture {
         Self { cluster: MemoryCluster::new(replicasets).with_runner(Arc::new(runner)), engine }
     }
 
-    /// A cluster with the tables of `tables`.
+    /// Creates a cluster with the tables of `tables`.
     pub fn filled(replicasets: usize) -> Self {
         let fixture = Self::new(replicasets);
         tables().into_iter().for_each(|(table, rows)| fixture.cluster.create(table, rows));
         fixture
     }
 
-    /// A cluster with the same tables, all global: the oracle.
+    /// Creates the reference cluster, in which the same tables are all global.
     pub fn oracle() -> Self {
         let fixture = Self::new(1);
         for (mut table, rows) in tables() {
@@ -108,13 +108,13 @@ pub fn shown(output: &QueryOutput) -> Vec<Vec<String>> {
     rows
 }
 
-/// A cheap hash, so that test data needs no seed of the system.
+/// A cheap hash, so that test data needs no random seed.
 fn scramble(n: i64) -> i64 {
     (n.wrapping_mul(2_654_435_761) >> 7).rem_euclid(1009)
 }
 
-/// Test data: items and orders sharded by their ids, lines and shipments with their order, tags elsewhere, kinds and
-/// rates global, one table empty. NULLs wherever a column may have them.
+/// Returns the test data. Items are sharded by id, lines and shipments by order, and tags by word. Kinds are global,
+/// and one table is empty. Most nullable columns contain NULLs.
 pub fn tables() -> Vec<(Table, Vec<Vec<Value>>)> {
     use ColumnType as T;
     let int = Value::Integer;

@@ -1,4 +1,4 @@
-//! What runs where, as EXPLAIN shows it: golden scripts in `tests/scripts/plans`, over two replicasets.
+//! Tests of where plan nodes run, as EXPLAIN shows it: golden scripts in `tests/scripts/plans`, on two replicasets.
 
 use crate::engine::tests::{Fixture, input, threads};
 use goldenscript::{Command, Context, Runner};
@@ -23,7 +23,7 @@ impl Runner for Explainer {
 }
 
 #[test]
-fn placements_are_as_written_down() {
+fn distributed_plans_match_the_golden_scripts() {
     for script in ["scans", "aggregates", "joins", "sets"] {
         let path =
             format!("{}/tests/scripts/plans/{script}", std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs this"));
@@ -38,7 +38,7 @@ fn analyzed(fixture: &Fixture, sql: &'static str) -> Vec<String> {
 }
 
 #[test]
-fn analyze_tells_what_each_replicaset_did() {
+fn explain_analyze_reports_each_replicaset() {
     let lines = analyzed(&Fixture::filled(2), "SELECT kind, count(*) FROM item GROUP BY kind");
     let has = |what: &str| lines.iter().any(|line| line.contains(what));
     assert!(lines[0].starts_with("Query: rows=8, time="), "{lines:#?}");
@@ -48,7 +48,7 @@ fn analyze_tells_what_each_replicaset_did() {
 }
 
 #[test]
-fn a_join_looks_up_few_keys_of_few_rows() {
+fn a_join_uses_lookups_only_for_few_selective_keys() {
     let fixture = Fixture::filled(2);
     let looked_up = |sql| -> Vec<String> {
         let lines = analyzed(&fixture, sql);
@@ -66,14 +66,14 @@ fn a_join_looks_up_few_keys_of_few_rows() {
 }
 
 #[test]
-fn a_fragment_goes_only_where_its_buckets_are() {
+fn a_fragment_is_sent_only_to_the_owners_of_its_buckets() {
     let fixture = Fixture::filled(3);
     let fragments_of = |sql: &str| {
         let before = fixture.cluster.fragments();
         fixture.run(sql).unwrap();
         fixture.cluster.fragments() - before
     };
-    // From the first replicaset's node, whose own part runs without a call.
+    // The queries run on the first replicaset's node, whose own fragment needs no call.
     assert_eq!(fragments_of("SELECT count(*) FROM item"), 2);
     assert_eq!(fragments_of("SELECT * FROM kind"), 0);
     assert!((1..=60).all(|id| fragments_of(&format!("SELECT * FROM item WHERE id = {id}")) <= 1));

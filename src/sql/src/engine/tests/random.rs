@@ -1,10 +1,10 @@
-//! Queries made up at random: the result does not depend on how many replicasets there are, or on there being any.
+//! Random queries: the result does not depend on the number of replicasets, or on whether tables are sharded.
 
 use crate::engine::tests::{Fixture, input, shown};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-/// A table with its alias, and the columns that can be joined, grouped and compared: all integers.
+/// Generates a table name and its integer columns, which can be joined, grouped and compared.
 fn table() -> impl Strategy<Value = (&'static str, Vec<&'static str>)> {
     prop_oneof![
         Just(("item", vec!["id", "kind"])),
@@ -42,7 +42,7 @@ fn subquery(column: String) -> impl Strategy<Value = String> {
     })
 }
 
-/// Two joined tables with filters; then plain, grouped, distinct, or the top few in a fixed order.
+/// Generates a filtered join of two tables, as a plain, grouped, distinct or top-k query.
 fn query() -> impl Strategy<Value = String> {
     let sides = (table(), table(), any::<[prop::sample::Index; 5]>(), 0..6u8, any::<bool>(), 0..7u8);
     sides
@@ -73,7 +73,7 @@ fn query() -> impl Strategy<Value = String> {
                 1 => format!("SELECT {x}, count(*), sum({y}), count(DISTINCT {y}) {from} GROUP BY {x}"),
                 2 => format!("SELECT {y}, min({x}), max({x}), avg({x}) {from} GROUP BY {y}"),
                 3 => format!("SELECT DISTINCT {x}, {y} {from}"),
-                // The columns that fix the order are not all shown.
+                // Not all sort columns are in the result.
                 4 => format!("SELECT {y} AS v {from} ORDER BY {x} NULLS FIRST, v DESC LIMIT 7 OFFSET 2"),
                 5 => format!("SELECT count(*), sum({x}), max({y}) {from}"),
                 _ => format!("SELECT {x} AS u {from} UNION ALL SELECT id FROM kind"),
@@ -86,7 +86,7 @@ fn y_column(join: u8, at: &[prop::sample::Index; 5], columns: &[&'static str]) -
 }
 
 #[test]
-fn random_queries_have_one_answer() {
+fn results_of_random_queries_do_not_depend_on_sharding() {
     let oracle = Fixture::oracle();
     let clusters: Vec<Fixture> = (1..=3).map(Fixture::filled).collect();
     let config = Config { cases: 300, failure_persistence: None, ..Config::default() };

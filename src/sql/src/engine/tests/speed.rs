@@ -1,4 +1,4 @@
-//! What reading costs: a million stored tuples from memory, decoded and aggregated on one thread. Run with
+//! Benchmark of scans: a million stored tuples from memory, decoded and aggregated on one thread. Run with
 //! `cargo test --release -p picodata-sql speed -- --ignored --nocapture`.
 
 use crate::cluster::{Cluster, Frames, Moment, RowChange, Scan, ScanRequest, Schema, TupleBatch};
@@ -13,7 +13,7 @@ use std::time::Instant;
 const ROWS: i64 = 1_000_000;
 const SLICE_ROWS: usize = 4096;
 
-/// One storage whose only table is slices in memory; a scan copies them, as Tarantool does.
+/// A storage whose only table is a list of slices in memory. A scan copies them, as Tarantool does.
 struct Prepared {
     schema: Arc<dyn Schema>,
     slices: Arc<Vec<TupleBatch>>,

@@ -1,14 +1,14 @@
-//! Templates of dates and times, taken apart: `DD.MM.YYYY HH24:MI`.
+//! Parses templates of dates and times: `DD.MM.YYYY HH24:MI`.
 //!
-//! A pattern is written in capitals or in small letters, which names take over. Text in double quotes stands for itself, and so does
-//! whatever is no pattern.
+//! A pattern is written in upper or lower case, and names are output in the same case. Text in double quotes is
+//! literal, and so is anything that is not a pattern.
 
-/// What a pattern stands for. Numbers are digits of it.
+/// The field that a pattern denotes. A number in a variant is a count of digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field {
-    /// BC or AD, and whether with points.
+    /// BC or AD, and whether with periods.
     Era(bool),
-    /// AM or PM, and whether with points.
+    /// AM or PM, and whether with periods.
     Half(bool),
     Century,
     Year(u32),
@@ -27,9 +27,9 @@ pub enum Field {
     DayOfYear,
     IsoDayOfYear,
     Day,
-    /// The day of the week, from 1, which is a Sunday.
+    /// The day of the week, where Sunday is 1.
     Weekday,
-    /// The day of the week, from 1, which is a Monday.
+    /// The day of the week, where Monday is 1.
     IsoWeekday,
     Julian,
     Hour24,
@@ -42,11 +42,11 @@ pub enum Field {
     Offset,
     OffsetHours,
     OffsetMinutes,
-    /// What follows is read to the letter.
+    /// FX: the rest of the input must match the template exactly.
     Exactly,
 }
 
-/// How names are written.
+/// The letter case of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Case {
     Capitals,
@@ -64,29 +64,29 @@ impl Case {
     }
 }
 
-/// A pattern with what stands around it.
+/// A pattern with its modifiers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pattern {
     pub field: Field,
     /// The pattern's name in messages.
     pub name: &'static str,
     pub case: Case,
-    /// FM: without zeros and spaces that fill.
+    /// FM: no padding with zeros or spaces.
     pub is_plain: bool,
-    /// TM: names without spaces that fill.
+    /// TM: names are not padded with spaces.
     pub is_translated: bool,
-    /// TH or th behind it.
+    /// The suffix TH or th.
     pub ordinal: Option<Case>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Pattern(Pattern),
-    /// Text, and whether it was in quotes.
+    /// A literal character, and whether it was quoted.
     Text(char, bool),
 }
 
-/// Those that begin alike with the longest first.
+/// All patterns. Among those with a common prefix, the longest comes first.
 const PATTERNS: [(&str, Field); 54] = [
     ("A.D.", Field::Era(true)),
     ("A.M.", Field::Half(true)),
@@ -144,17 +144,17 @@ const PATTERNS: [(&str, Field); 54] = [
     ("Y", Field::Year(1)),
 ];
 
-/// Takes a template apart.
+/// Parses a template.
 pub fn parse(template: &str) -> Vec<Part> {
     let (mut parts, mut rest) = (Vec::new(), template);
     while !rest.is_empty() {
         let [plain, translated] = ["FM", "TM"].map(|word| without_word(rest, word));
-        let behind = plain.or(translated).unwrap_or(rest);
-        let Some((name, field, case)) = pattern_at(behind) else {
-            rest = take_text(behind, &mut parts);
+        let tail = plain.or(translated).unwrap_or(rest);
+        let Some((name, field, case)) = pattern_at(tail) else {
+            rest = take_text(tail, &mut parts);
             continue;
         };
-        rest = &behind[name.len()..];
+        rest = &tail[name.len()..];
         let ordinal =
             [("TH", Case::Capitals), ("th", Case::Small)].into_iter().find(|(word, _)| rest.starts_with(word));
         rest = &rest[ordinal.map_or(0, |(word, _)| word.len())..];
@@ -170,7 +170,7 @@ pub fn parse(template: &str) -> Vec<Part> {
     parts
 }
 
-/// What is behind a word in capitals or small letters.
+/// Strips a prefix in upper or lower case.
 fn without_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     text.strip_prefix(word).or_else(|| text.strip_prefix(word.to_lowercase().as_str()))
 }
@@ -192,7 +192,7 @@ fn pattern_at(text: &str) -> Option<(&'static str, Field, Case)> {
     })
 }
 
-/// Takes a text in quotes, or one character. A backslash in quotes makes the next character one of the text, and outside a quote.
+/// Consumes a quoted text or one character. Inside quotes a backslash escapes any character; outside, only a quote.
 fn take_text<'a>(text: &'a str, parts: &mut Vec<Part>) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {
@@ -211,7 +211,7 @@ fn take_text<'a>(text: &'a str, parts: &mut Vec<Part>) -> &'a str {
     chars.as_str()
 }
 
-/// An ordinal's ending for a number.
+/// Returns the ordinal suffix of a number.
 pub fn ordinal(digits: &str, case: Case) -> &'static str {
     let mut last = digits.bytes().rev();
     let (ones, tens) = (last.next(), last.next());
@@ -240,7 +240,7 @@ pub const MONTHS: [&str; 12] = [
     "December",
 ];
 
-/// From Sunday on.
+/// The names of the days, starting with Sunday.
 pub const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 pub const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];

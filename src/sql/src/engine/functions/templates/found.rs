@@ -1,14 +1,14 @@
-//! What was read of a date and a time, and the timestamp that it makes.
+//! The fields that were parsed from a date or time string, and their conversion to a timestamp.
 
 use crate::engine::functions::templates::fields::Pattern;
 use crate::engine::functions::templates::write_time::{JULIAN_OF_1970, week_one};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
 use model::{Code, Error, Result};
 
-/// Offsets of zones end here.
+/// The maximum hours of a zone offset.
 const OFFSET_HOURS_MAX: i64 = 15;
 
-/// Numbers that were read; 0 for what was not. Each pattern belongs to one of them.
+/// A parsed field. Each pattern sets one; a field that was not read is 0.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Slot {
     Year,
@@ -18,7 +18,7 @@ pub enum Slot {
     WeekOfMonth,
     Day,
     DayOfYear,
-    /// The day of the week, from 1, which is a Sunday.
+    /// The day of the week, where Sunday is 1.
     Weekday,
     Julian,
     Hour,
@@ -27,9 +27,9 @@ pub enum Slot {
     SecondOfDay,
     Millis,
     Micros,
-    /// 1 in the afternoon.
+    /// 1 for PM.
     Half,
-    /// 1 before Christ.
+    /// 1 for BC.
     Era,
     OffsetHours,
     OffsetMinutes,
@@ -39,15 +39,15 @@ const SLOTS: usize = Slot::OffsetMinutes as usize + 1;
 
 pub struct Found {
     slots: [i64; SLOTS],
-    /// Digits that the year was to have.
+    /// The number of digits in the year's pattern.
     pub year_digits: u32,
     /// Whether hours go from 1 to 12.
     pub has_half: bool,
-    /// Whether the template is one of weeks, or of months.
+    /// Whether the template uses ISO weeks or calendar months.
     by_weeks: Option<bool>,
-    /// The sign of the zone; 0 without one.
+    /// The sign of the zone offset; 0 without one.
     pub sign: i64,
-    /// Digits of a second that FF1 to FF6 keep.
+    /// The fractional second digits that FF1 to FF6 keep.
     pub precision: Option<u32>,
 }
 
@@ -62,17 +62,17 @@ pub fn wrong(message: impl Into<String>) -> Error {
 }
 
 impl Found {
-    /// Errors: `ValueOutOfRange` when something else was read before.
+    /// Errors: `ValueOutOfRange` if the field already has a different value.
     pub fn set(&mut self, slot: Slot, value: i64, pattern: &Pattern) -> Result<()> {
         let known = &mut self.slots[slot as usize];
         if *known != 0 && *known != value {
-            return Err(wrong(format!("{} contradicts what stands before it", pattern.name)));
+            return Err(wrong(format!("{} conflicts with an earlier field", pattern.name)));
         }
         *known = value;
         Ok(())
     }
 
-    /// Moves the point of a fraction.
+    /// Multiplies a fraction by `10^digits`.
     pub fn scale(&mut self, slot: Slot, digits: u32) {
         self.slots[slot as usize] *= 10_i64.pow(digits);
     }
@@ -81,18 +81,18 @@ impl Found {
         self.slots[slot as usize]
     }
 
-    /// Months and days of the month do not go with weeks of the year by ISO.
+    /// Records whether the template uses ISO week dates, which cannot be mixed with calendar dates.
     ///
     /// Errors: `InvalidStatement`.
     pub fn of_weeks(&mut self, by_weeks: bool) -> Result<()> {
         if *self.by_weeks.get_or_insert(by_weeks) == by_weeks {
             return Ok(());
         }
-        let message = "a template has patterns of ISO's weeks, or of months and years, and not both";
+        let message = "a template cannot mix ISO week patterns with calendar date patterns";
         Err(Error::new(Code::InvalidStatement, message))
     }
 
-    /// Microseconds since midnight.
+    /// Returns the microseconds since midnight.
     fn time(&self) -> Result<i64> {
         let of_day = self.get(Slot::SecondOfDay);
         let or = |slot, other| if self.get(slot) == 0 { other } else { self.get(slot) };
@@ -100,7 +100,9 @@ impl Found {
         let (minute, second) = (or(Slot::Minute, of_day / 60 % 60), or(Slot::Second, of_day % 60));
         if self.has_half {
             if !(1..=12).contains(&hour) {
-                return Err(wrong(format!("{hour} is no hour of a clock with 12")).with_hint("HH24 reads hours to 23"));
+                return Err(
+                    wrong(format!("hour {hour} is invalid for the 12-hour clock")).with_hint("HH24 reads hours to 23")
+                );
             }
             hour = hour % 12 + 12 * self.get(Slot::Half);
         }
@@ -110,12 +112,12 @@ impl Found {
             && (0..60).contains(&second)
             && (0..MICROS_PER_SECOND).contains(&micros);
         if !is_time {
-            return Err(wrong(format!("{hour}:{minute}:{second} is no time of a day")));
+            return Err(wrong(format!("{hour}:{minute}:{second} is not a valid time of day")));
         }
         Ok(((hour * 60 + minute) * 60 + second) * MICROS_PER_SECOND + micros)
     }
 
-    /// The year as astronomers count, where the year before the first is 0.
+    /// Returns the astronomical year, in which 1 BC is 0.
     fn year(&self) -> i64 {
         let before = self.get(Slot::Era) == 1;
         let (year, century) = (self.get(Slot::Year), self.get(Slot::Century));
@@ -134,7 +136,7 @@ impl Found {
         }
     }
 
-    /// Days since 1970.
+    /// Returns the days since 1970.
     ///
     /// Errors: `ValueOutOfRange`.
     pub fn date(&self) -> Result<i64> {
@@ -149,7 +151,7 @@ impl Found {
         match self.get(Slot::Week) {
             0 => {}
             week if by_weeks => {
-                // Without a day the week's Monday, and the Sunday is its last.
+                // The week starts on Monday, which is the default, and ends on Sunday.
                 let weekday = match self.get(Slot::Weekday) {
                     0 => 0,
                     day => (day + 5) % 7,
@@ -186,28 +188,28 @@ impl Found {
         let is_date = (1..=12).contains(&month) && (1..=31).contains(&day);
         let has_all = is_whole || (self.get(Slot::Year) | self.get(Slot::Century) != 0 && self.get(Slot::Month) != 0);
         if !is_date || (has_all && civil_from_days(days) != (year, month, day)) {
-            return Err(wrong(format!("{year:04}-{month:02}-{day:02} is no day of the calendar")));
+            return Err(wrong(format!("{year:04}-{month:02}-{day:02} is not a valid date")));
         }
-        // Without a year it is a time of day, or a day of any year.
+        // A template without a year gives only a time of day, or a day in any year.
         let has_year = [Slot::Year, Slot::Century, Slot::Julian].iter().any(|slot| self.get(*slot) != 0);
         if year > 9999 || (year < 1 && has_year) {
-            return Err(wrong("years go from 1 to 9999"));
+            return Err(wrong("the year must be from 1 to 9999"));
         }
         Ok(days)
     }
 
-    /// Microseconds since 1970 by UTC.
+    /// Returns the microseconds since 1970 in UTC.
     ///
     /// Errors: `ValueOutOfRange`.
     pub fn moment(&self) -> Result<i64> {
         let (time, days) = (self.time()?, self.date()?);
         let (hours, minutes) = (self.get(Slot::OffsetHours), self.get(Slot::OffsetMinutes));
         if !(0..=OFFSET_HOURS_MAX).contains(&hours) || !(0..60).contains(&minutes) {
-            return Err(wrong("a zone is at most 15 hours and 59 minutes from UTC"));
+            return Err(wrong("a time zone offset must be at most 15 hours and 59 minutes"));
         }
         let offset = self.sign * (hours * 60 + minutes) * 60 * MICROS_PER_SECOND;
         let micros = days.checked_mul(MICROS_PER_DAY).and_then(|day| day.checked_add(time - offset));
-        let micros = micros.ok_or_else(|| wrong("the date is too far away"))?;
+        let micros = micros.ok_or_else(|| wrong("the date is out of range"))?;
         let step = 10_i64.pow(6 - self.precision.unwrap_or(6).min(6));
         let half = step / 2 * micros.signum();
         Ok((micros + half) / step * step)

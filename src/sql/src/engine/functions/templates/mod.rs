@@ -1,11 +1,11 @@
 //! `to_char`, `to_date`, `to_timestamp` and `to_number`, with PostgreSQL's templates.
 //!
-//! | module                      | what it does                                  |
-//! |-----------------------------|-----------------------------------------------|
-//! | `fields`, `numbers`         | take a template apart                         |
-//! | `write_time`                | dates, times and intervals as texts           |
-//! | `read_time`, `found`        | texts as numbers, these as a date and a time  |
-//! | `write_number`, `read_number` | the same for numbers                        |
+//! | module                        | purpose                                                    |
+//! |-------------------------------|------------------------------------------------------------|
+//! | `fields`, `numbers`           | parse templates of dates and times, and of numbers         |
+//! | `write_time`                  | formats dates, times and intervals                         |
+//! | `read_time`, `parsed_time`    | parse a string into fields, and combine them into a time   |
+//! | `write_number`, `read_number` | format and parse numbers                                   |
 
 mod fields;
 mod found;
@@ -38,19 +38,19 @@ use numbers::Template;
 use std::sync::Arc;
 use write_time::Shown;
 
-/// `to_date` and `to_timestamp` of a text and a template. The engine's own, of these names, take patterns of strftime.
+/// `to_date` and `to_timestamp` with a template. DataFusion's functions of these names take strftime patterns.
 pub const TO_DATE: &str = "date_by_template";
 pub const TO_TIMESTAMP: &str = "moment_by_template";
 
 const NANOS_PER_MICRO: i64 = 1_000;
-/// Digits that a REAL and a DOUBLE PRECISION keep.
+/// The significant digits of a REAL and a DOUBLE PRECISION.
 const REAL_DIGITS: usize = 6;
 const DOUBLE_DIGITS: usize = 15;
-/// Digits that a DECIMAL keeps.
+/// The maximum digits of a DECIMAL.
 const DIGITS_MAX: u8 = 38;
-/// Timestamps are between the years 1 and 9999, about.
+/// The approximate limit of timestamps: the end of the year 9999.
 const MICROS_MAX: f64 = 253_402_300_800e6;
-/// Digits behind the point of a number whose template is not known before it is read.
+/// The scale of `to_number` when its template is not a constant.
 const SCALE_DEFAULT: u8 = 10;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -84,7 +84,8 @@ fn two_texts(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// Seconds since 1970, and what is a time by itself, stand alone.
+/// Coerces the arguments of `to_timestamp`: a string and a template, or one value (seconds since 1970, a string or a
+/// time).
 fn text_or_seconds(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [seconds] if seconds.is_numeric() || seconds.is_null() => Ok(vec![DataType::Float64]),
@@ -96,7 +97,7 @@ fn text_or_seconds(types: &[DataType]) -> DfResult<Vec<DataType>> {
     }
 }
 
-/// A text without a template has no zone.
+/// Returns the result type of `to_timestamp`. A string without a template gives a timestamp without a zone.
 fn moment_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(match args.arg_fields {
         [value] if is_text(value.data_type()) => arrow_type(ColumnType::Timestamp),
@@ -105,7 +106,7 @@ fn moment_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     }))
 }
 
-/// The templates of a column, which mostly are the same for all rows.
+/// Parses the templates of a column, caching the last one: most rows have the same.
 struct Templates<'a, T> {
     texts: &'a StringViewArray,
     parse: fn(&str) -> model::Result<T>,
@@ -172,13 +173,13 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         };
         let shown = shown.written(template).map_err(wrap)?;
         texts.reserve(shown.len())?;
-        // A template without patterns says nothing about a time, as in PostgreSQL.
+        // An empty template gives NULL, as in PostgreSQL.
         texts.made.append_option(Some(shown).filter(|_| !template.is_empty()));
         Ok(())
     })
 }
 
-/// What `make` gives for each row without a NULL.
+/// Calls `make` for each row. A row with a NULL argument gives None.
 fn read_each<T>(args: &[ArrayRef], mut make: impl FnMut(usize) -> DfResult<T>) -> DfResult<Vec<Option<T>>> {
     let has_null = |row| args.iter().any(|arg: &ArrayRef| arg.is_null(row));
     (0..args[0].len()).map(|row| if has_null(row) { Ok(None) } else { make(row).map(Some) }).collect()
@@ -187,9 +188,9 @@ fn read_each<T>(args: &[ArrayRef], mut make: impl FnMut(usize) -> DfResult<T>) -
 fn to_date(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (texts, mut templates) = (args[0].as_string_view(), Templates::new(&args[1], fields_of));
     let days = read_each(args, |row| {
-        let found = read_time::read(texts.value(row), templates.of(row)?).map_err(wrap)?;
-        // The time has to be one, though it counts for nothing.
-        let days = found.moment().and_then(|_| found.date()).map_err(wrap)?;
+        let parsed_time = read_time::read(texts.value(row), templates.of(row)?).map_err(wrap)?;
+        // The time must be valid, although it is not used.
+        let days = parsed_time.moment().and_then(|_| parsed_time.date()).map_err(wrap)?;
         i32::try_from(days).map_err(|_| out_of_range())
     })?;
     Ok(Arc::new(Date32Array::from(days)))
@@ -204,18 +205,24 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
         read_each(args, |row| {
             let micros = (seconds.value(row) * 1e6).round_ties_even();
             let is_known = micros.abs() < MICROS_MAX;
-            if is_known { Ok(micros as i64) } else { Err(wrong_value("no date is this many seconds from 1970")) }
+            if is_known {
+                Ok(micros as i64)
+            } else {
+                Err(wrong_value("the number of seconds is out of range for a timestamp"))
+            }
         })?
     } else {
         let (texts, mut templates) = (args[0].as_string_view(), Templates::new(&args[1], fields_of));
         read_each(args, |row| {
-            read_time::read(texts.value(row), templates.of(row)?).and_then(|found| found.moment()).map_err(wrap)
+            read_time::read(texts.value(row), templates.of(row)?)
+                .and_then(|parsed_time| parsed_time.moment())
+                .map_err(wrap)
         })?
     };
     Ok(Arc::new(TimestampMicrosecondArray::from(micros).with_data_type(call.return_type().clone())))
 }
 
-/// As many digits behind the point as the template has.
+/// Returns the result type of `to_number`, with the scale of the template.
 fn number_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let scale = match args.scalar_arguments.get(1).copied().flatten() {
         Some(ScalarValue::Utf8View(Some(template)) | ScalarValue::Utf8(Some(template))) => {

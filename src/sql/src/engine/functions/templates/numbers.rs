@@ -1,11 +1,11 @@
-//! Templates of numbers, taken apart: `FM9,999.00`.
+//! Parses templates of numbers: `FM9,999.00`.
 
 use crate::engine::functions::templates::fields::Case;
 use model::{Code, Error, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// 0 or 9, and which of both.
+    /// A digit: true for 0, false for 9.
     Digit(bool),
     Point,
     Group,
@@ -14,24 +14,24 @@ pub enum Part {
     Minus,
     /// PL: a plus.
     Plus,
-    /// SG: either.
+    /// SG: a plus or a minus.
     Sign,
     Ordinal(Case),
     Roman(Case),
     Text(char),
 }
 
-/// Where the sign of a number is.
+/// The position of a number's sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// Before its first digit, if it is a minus.
+    /// Before the first digit, and only if negative.
     Usual,
-    /// S before or behind its digits.
+    /// S before or after the digits.
     Before,
     Behind,
-    /// PR: around it.
+    /// PR: angle brackets around a negative number.
     Around,
-    /// In patterns of its own.
+    /// At a separate pattern: MI or SG.
     Apart,
 }
 
@@ -39,25 +39,25 @@ pub enum Place {
 pub struct Template {
     pub parts: Vec<Part>,
     pub place: Place,
-    /// Digits before and behind the point.
+    /// The number of digits before and after the point.
     pub whole: usize,
     pub fraction: usize,
-    /// The first digit before the point that is shown at least as 0.
+    /// The position of the first digit before the point that is padded with 0.
     pub zeros_from: Option<usize>,
-    /// How many digits there are to the last 0 of the template.
+    /// The number of digits up to the last 0 of the template.
     pub zeros_to: usize,
-    /// FM: without spaces and zeros that fill.
+    /// FM: no padding with spaces or zeros.
     pub is_plain: bool,
-    /// V: digits that the point moves to the right.
+    /// V: the number of digits by which the point moves to the right.
     pub shift: usize,
     pub is_shifted: bool,
     pub has_point: bool,
     pub is_roman: bool,
-    /// EEEE
+    /// EEEE: scientific notation.
     pub is_scientific: bool,
 }
 
-/// Digits of a template.
+/// The maximum number of digits in a template.
 const DIGITS_MAX: usize = 1_000;
 
 const WORDS: [&str; 18] =
@@ -68,7 +68,7 @@ fn wrong(message: &str) -> Error {
 }
 
 impl Template {
-    /// Errors: `InvalidStatement` for patterns that do not go together.
+    /// Errors: `InvalidStatement` for incompatible patterns.
     pub fn parse(template: &str) -> Result<Self> {
         let mut new = Self {
             parts: Vec::new(),
@@ -96,7 +96,7 @@ impl Template {
             let case = if rest.starts_with(word) { Case::Capitals } else { Case::Small };
             rest = &rest[word.len()..];
             if new.is_scientific {
-                return Err(wrong("EEEE is the last pattern of a template"));
+                return Err(wrong("EEEE must be the last pattern of a template"));
             }
             new.word(word, case, &mut sign_at)?;
         }
@@ -107,32 +107,32 @@ impl Template {
     }
 
     fn text<'a>(&mut self, rest: &'a str, first: char) -> &'a str {
-        let behind = &rest[first.len_utf8()..];
+        let tail = &rest[first.len_utf8()..];
         match first {
             '"' => {
-                let mut chars = behind.chars();
+                let mut chars = tail.chars();
                 while let Some(c) = chars.next().filter(|c| *c != '"') {
                     self.parts.push(Part::Text(if c == '\\' { chars.next().unwrap_or(c) } else { c }));
                 }
                 chars.as_str()
             }
-            '\\' if behind.starts_with('"') => {
+            '\\' if tail.starts_with('"') => {
                 self.parts.push(Part::Text('"'));
-                &behind[1..]
+                &tail[1..]
             }
             c => {
                 self.parts.push(Part::Text(c));
-                behind
+                tail
             }
         }
     }
 
     fn digit(&mut self, is_zero: bool) -> Result<()> {
         if self.place == Place::Around {
-            return Err(wrong("PR is behind all digits of a template"));
+            return Err(wrong("PR must follow all digits of a template"));
         }
         if self.whole + self.fraction == DIGITS_MAX {
-            let message = format!("a template of a number has at most {DIGITS_MAX} digits");
+            let message = format!("a number template can have at most {DIGITS_MAX} digits");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         self.shift += usize::from(self.is_shifted && !is_zero);
@@ -152,7 +152,7 @@ impl Template {
             "0" | "9" => return self.digit(word == "0"),
             "." | "D" => {
                 if self.has_point || self.is_shifted {
-                    return Err(wrong("a template of a number has one point, or V"));
+                    return Err(wrong("a number template can have only one decimal point or V"));
                 }
                 self.has_point = true;
                 Part::Point
@@ -165,14 +165,14 @@ impl Template {
             }
             "S" => {
                 if self.place != Place::Usual || sign_at.is_some() || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("a template of a number says once where its sign is"));
+                    return Err(wrong("a number template can have only one sign pattern"));
                 }
                 *sign_at = Some(if self.has_point { usize::MAX } else { self.whole });
                 return Ok(());
             }
             "MI" | "PL" | "SG" => {
                 if sign_at.is_some() || self.place == Place::Around {
-                    return Err(wrong("a template of a number says once where its sign is"));
+                    return Err(wrong("a number template can have only one sign pattern"));
                 }
                 if word != "PL" {
                     self.place = Place::Apart;
@@ -185,7 +185,7 @@ impl Template {
             }
             "PR" => {
                 if sign_at.is_some() || self.place != Place::Usual || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("a template of a number says once where its sign is"));
+                    return Err(wrong("a number template can have only one sign pattern"));
                 }
                 self.place = Place::Around;
                 return Ok(());
@@ -197,7 +197,7 @@ impl Template {
             }
             "V" => {
                 if self.has_point {
-                    return Err(wrong("a template of a number has one point, or V"));
+                    return Err(wrong("a number template can have only one decimal point or V"));
                 }
                 self.is_shifted = true;
                 return Ok(());
@@ -205,12 +205,12 @@ impl Template {
             "EEEE" => {
                 let is_alone = self.place == Place::Usual && sign_at.is_none() && !self.is_plain && !self.is_roman;
                 if !is_alone || self.is_shifted || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("EEEE goes with digits and a point only"));
+                    return Err(wrong("EEEE can be combined only with digits and a decimal point"));
                 }
                 self.is_scientific = true;
                 return Ok(());
             }
-            // B, C and SP say nothing.
+            // B, C and SP are ignored.
             _ => return Ok(()),
         };
         self.parts.push(part);

@@ -1,4 +1,4 @@
-//! Numbers out of texts, by a template.
+//! Parses numbers by a template, for `to_number`.
 
 use crate::engine::functions::templates::numbers::{Part, Place, Template};
 use model::{Code, Decimal, Error, Result};
@@ -6,24 +6,24 @@ use model::{Code, Decimal, Error, Result};
 struct Reader<'a> {
     rest: &'a str,
     digits: String,
-    /// How many of the digits are behind the point.
+    /// The number of digits after the point.
     scale: usize,
-    /// Whether the point was passed.
+    /// Whether the point has been read.
     is_behind: bool,
     is_negative: bool,
 }
 
-/// Characters that a number may have.
+/// Whether a character may be part of a number.
 fn is_of_number(c: char) -> bool {
     c.is_ascii_digit() || matches!(c, '.' | ',' | '+' | '-')
 }
 
-/// The number that a text means, with as many digits behind the point as it has there.
+/// Parses a number, with the scale that it has in the string.
 ///
-/// Errors: `ValueOutOfRange`, `Unsupported` for templates that only write.
+/// Errors: `ValueOutOfRange`; `Unsupported` for output-only templates.
 pub fn read(text: &str, template: &Template) -> Result<Decimal> {
     if template.is_roman || template.is_scientific {
-        return Err(Error::new(Code::Unsupported, "RN and EEEE are for writing only"));
+        return Err(Error::new(Code::Unsupported, "RN and EEEE are not supported for input"));
     }
     let mut reader = Reader { rest: text, digits: String::new(), scale: 0, is_behind: false, is_negative: false };
     for part in &template.parts {
@@ -40,7 +40,7 @@ pub fn read(text: &str, template: &Template) -> Result<Decimal> {
         reader.sign();
     }
     let unscaled = reader.digits.parse::<i128>().map_err(|_| {
-        let message = format!("\"{text}\" is no number by this template, or one of more than 38 digits");
+        let message = format!("\"{text}\" does not match the number template, or has more than 38 digits");
         Error::new(Code::ValueOutOfRange, message)
     })?;
     let scale = u8::try_from(reader.scale + template.shift).unwrap_or(u8::MAX);
@@ -58,7 +58,7 @@ impl Reader<'_> {
         self.skip_if(|c| matches!(c, '+' | '-') || !is_of_number(c));
     }
 
-    /// The next digit, or the point: either stands for both. Other characters are passed.
+    /// Reads the next digit or the point; either pattern accepts both. Other characters are skipped.
     fn next(&mut self, template: &Template, is_digit: bool) {
         self.skip_if(|c| c == ' ');
         if is_digit && self.digits.is_empty() && !self.is_behind {
@@ -79,7 +79,7 @@ impl Reader<'_> {
                 self.is_behind = true;
                 self.rest = &self.rest[1..];
             }
-            // A sign behind the number is read where the template has it.
+            // A trailing sign is read at its place in the template.
             Some('+' | '-') => {}
             _ => self.skip_if(|_| true),
         }

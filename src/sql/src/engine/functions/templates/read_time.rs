@@ -1,7 +1,8 @@
-//! Dates and times out of texts, by a template.
+//! Parses dates and times by a template, for `to_date` and `to_timestamp`.
 //!
-//! Unless the template says FX, spaces may stand before and behind each part, and a separator of the template stands for any one or
-//! for none. A number ends where its digits do if no other number follows it at once; else it has as many digits as its pattern.
+//! Unless the template has FX, spaces may surround each field, and a separator in the template matches any separator or
+//! none. A number takes all its digits, unless another number follows directly; then it takes as many as its pattern
+//! has.
 
 use crate::engine::functions::templates::fields::{DAYS, Field, MONTHS, Part, Pattern, ROMAN_MONTHS};
 use crate::engine::functions::templates::found::{Found, Slot, wrong};
@@ -9,22 +10,22 @@ use model::{Code, Error, Result};
 
 struct Reader<'a> {
     rest: &'a str,
-    /// Spaces and the like that were passed beyond those of the template.
+    /// The number of spaces and separators skipped beyond those in the template.
     passed: i64,
-    /// The character before `rest`, if it was passed.
+    /// The last skipped character before `rest`.
     last: char,
     is_exact: bool,
     found: Found,
 }
 
-/// A separator of a template, or of a text.
+/// Whether a character is a separator, in a template or in the input.
 fn separates(c: char) -> bool {
     c.is_ascii_punctuation()
 }
 
-/// What a text says by a template.
+/// Parses the fields of a string by a template.
 ///
-/// Errors: `ValueOutOfRange` for a text that is not of the template, `InvalidStatement` for patterns that do not go together.
+/// Errors: `ValueOutOfRange` if the string does not match the template, `InvalidStatement` for incompatible patterns.
 pub fn read(text: &str, parts: &[Part]) -> Result<Found> {
     let mut reader = Reader { rest: text, passed: 0, last: ' ', is_exact: false, found: Found::default() };
     for (at, part) in parts.iter().enumerate() {
@@ -48,7 +49,7 @@ pub fn read(text: &str, parts: &[Part]) -> Result<Found> {
     Ok(reader.found)
 }
 
-/// Whether a number ends where its digits do.
+/// Whether a number takes all its digits instead of a fixed width.
 fn ends_number(pattern: &Pattern, next: Option<&Part>) -> bool {
     let is_number = |next: &Pattern| {
         use Field as F;
@@ -83,7 +84,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A character of the template that is part of no pattern.
+    /// Consumes the input for a literal character of the template.
     fn pass(&mut self, c: char, is_quoted: bool, is_first: bool) {
         if self.is_exact {
             return self.skip_one();
@@ -104,7 +105,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A whole number of `width` digits, or of as many as there are; returns how many bytes it took, too.
+    /// Reads an integer of `width` digits, or of all digits if `is_open`. Also returns the number of bytes consumed.
     fn digits(&mut self, width: usize, is_open: bool, pattern: &Pattern) -> Result<(i64, usize)> {
         let spaces = self.rest.len() - self.rest.trim_start_matches(|c: char| c.is_ascii_whitespace()).len();
         let text = &self.rest[spaces..];
@@ -113,7 +114,11 @@ impl Reader<'_> {
         let end = if is_open { end } else { end.min(width) };
         if end <= sign || (!is_open && end < width) {
             let found: String = text.chars().take(width.max(1)).collect();
-            return Err(wrong(format!("\"{found}\" is no number of {} as {} has them", counted(width), pattern.name)));
+            return Err(wrong(format!(
+                "\"{found}\" is not a number of {}, as {} requires",
+                counted(width),
+                pattern.name
+            )));
         }
         let number = text[..end].parse::<i32>().map_err(|_| wrong(format!("{} is too large", pattern.name)))?;
         self.skip(spaces + end);
@@ -129,7 +134,7 @@ impl Reader<'_> {
         Ok(taken)
     }
 
-    /// The place of the name that comes next.
+    /// Reads one of `names`, and returns its index.
     fn name(&mut self, names: &[&str], pattern: &Pattern) -> Result<i64> {
         let is_next = |name: &&str| self.rest.get(..name.len()).is_some_and(|next| next.eq_ignore_ascii_case(name));
         match names.iter().position(is_next) {
@@ -139,7 +144,7 @@ impl Reader<'_> {
             }
             None => {
                 let found: String = self.rest.chars().take(12).collect();
-                Err(wrong(format!("\"{found}\" does not begin with a name that {} stands for", pattern.name)))
+                Err(wrong(format!("\"{found}\" does not begin with a valid name for {}", pattern.name)))
             }
         }
     }
@@ -166,8 +171,8 @@ impl Reader<'_> {
             F::YearWithComma => self.year_with_comma(pattern),
             F::OffsetHours | F::OffsetMinutes => self.offset(pattern, is_open),
             F::Zone | F::Offset => {
-                let error = Error::new(Code::Unsupported, format!("{} is for writing only", pattern.name));
-                Err(error.with_hint("a zone is read by TZH and TZM"))
+                let error = Error::new(Code::Unsupported, format!("{} is not supported for input", pattern.name));
+                Err(error.with_hint("use TZH and TZM to read a time zone"))
             }
             F::Hour12 => {
                 self.found.has_half = true;
@@ -194,7 +199,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What is written as a name.
+    /// Reads a field that is written as a name.
     fn named(&mut self, pattern: &Pattern) -> Result<()> {
         use Field as F;
         let (slot, value) = match pattern.field {
@@ -207,7 +212,7 @@ impl Reader<'_> {
             F::MonthName => (Slot::Month, self.name(&MONTHS, pattern)? + 1),
             F::ShortMonthName => (Slot::Month, self.name(&MONTHS.map(|month| &month[..3]), pattern)? + 1),
             F::RomanMonth => {
-                // The longest first: I begins most of them.
+                // Try the longest first, since I is a prefix of several.
                 let mut names = ROMAN_MONTHS;
                 names.sort_by_key(|name| std::cmp::Reverse(name.len()));
                 let name = names[self.name(&names, pattern)? as usize];
@@ -233,7 +238,7 @@ impl Reader<'_> {
     fn year_with_comma(&mut self, pattern: &Pattern) -> Result<()> {
         let (thousands, _) = self.digits(1, true, pattern)?;
         if !self.rest.starts_with(',') {
-            return Err(wrong("a year of Y,YYY has a comma behind its thousands"));
+            return Err(wrong("Y,YYY requires a comma after the thousands"));
         }
         self.skip(1);
         let digits = self.rest.bytes().take(3).take_while(u8::is_ascii_digit).count();
@@ -256,7 +261,7 @@ impl Reader<'_> {
     }
 }
 
-/// Where a number goes that means what its pattern says.
+/// Returns the field that a plain numeric pattern sets.
 fn slot_of(field: Field) -> Slot {
     use Field as F;
     match field {
@@ -274,7 +279,7 @@ fn slot_of(field: Field) -> Slot {
     }
 }
 
-/// Whether a part of a date belongs to ISO's weeks or to the calendar; None for what goes with both.
+/// Whether a pattern belongs to ISO week dates or to calendar dates; None if it fits both.
 fn counts_weeks(field: Field) -> Option<bool> {
     use Field as F;
     match field {
@@ -289,7 +294,7 @@ fn counted(digits: usize) -> String {
     if digits == 1 { "1 digit".into() } else { format!("{digits} digits") }
 }
 
-/// The year that is nearest to 2020 of those that end so.
+/// Completes an abbreviated year to the one nearest to 2020.
 fn completed(year: i64) -> i64 {
     match year {
         0..70 => year + 2000,

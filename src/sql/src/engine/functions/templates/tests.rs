@@ -1,4 +1,4 @@
-//! Values are those of PostgreSQL 15.
+//! Tests of templates. The expected values are those of PostgreSQL 15.
 
 use crate::engine::functions::templates::fields::parse;
 use crate::engine::functions::templates::numbers::Template;
@@ -31,7 +31,7 @@ fn times_are_written_by_their_templates() {
 }
 
 #[test]
-fn an_interval_has_no_place_in_the_calendar() {
+fn intervals_are_formatted_but_reject_calendar_patterns() {
     let by = Shown::interval(15, 4, 97_506_789_000);
     for (template, text) in
         [("HH24:MI:SS", "27:05:06"), ("DD HH12:MI", "04 03:05"), ("Y MM DD", "1 03 04"), ("FMDD", "4"), ("MS", "789")]
@@ -45,7 +45,7 @@ fn an_interval_has_no_place_in_the_calendar() {
 
 #[test]
 fn times_are_read_by_their_templates() {
-    for (text, template, moment) in [
+    for (text, template, expected) in [
         ("03.02.2024", "DD.MM.YYYY", Some("2024-02-03 00:00:00")),
         ("2024-02-03 13:05:06.789", "YYYY-MM-DD HH24:MI:SS.MS", Some("2024-02-03 13:05:06.789")),
         ("20240203130506", "YYYYMMDDHH24MISS", Some("2024-02-03 13:05:06")),
@@ -73,7 +73,7 @@ fn times_are_read_by_their_templates() {
     ] {
         let read = read_time::read(text, &parse(template)).and_then(|found| found.moment());
         let shown = read.ok().map(|micros| format_timestamp(micros, false));
-        assert_eq!(shown.as_deref(), moment, "{text} by {template}");
+        assert_eq!(shown.as_deref(), expected, "{text} by {template}");
     }
 }
 
@@ -146,7 +146,7 @@ fn numbers_are_read_by_their_templates() {
 }
 
 #[test]
-fn templates_of_numbers_have_to_make_sense() {
+fn invalid_number_templates_are_rejected() {
     for template in ["9.9.9", "9V9.9", "S9S", "SMI9", "9PR9", "9EEEE9", "FM9EEEE", &"9".repeat(2000)] {
         assert!(Template::parse(template).is_err(), "{template}");
     }

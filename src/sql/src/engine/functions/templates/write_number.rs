@@ -1,4 +1,4 @@
-//! Numbers by a template.
+//! Formats numbers by a template, for `to_char`.
 
 use crate::engine::functions::templates::fields::ordinal;
 use crate::engine::functions::templates::numbers::{Part, Place, Template};
@@ -6,7 +6,7 @@ use model::{Code, Error, Result};
 
 const ROMAN_WIDTH: usize = 15;
 
-/// An exact number: `unscaled` with `scale` of its digits behind the point.
+/// Formats the exact number `unscaled / 10^scale`.
 pub fn decimal(template: &Template, unscaled: i128, scale: u32) -> Result<String> {
     let digits = unscaled.unsigned_abs().to_string();
     if template.is_scientific {
@@ -18,10 +18,10 @@ pub fn decimal(template: &Template, unscaled: i128, scale: u32) -> Result<String
     Ok(template.written(is_negative, whole, fraction))
 }
 
-/// A number of a type that keeps `precision` digits.
+/// Formats a float with `precision` significant digits.
 pub fn float(template: &Template, value: f64, precision: usize) -> Result<String> {
     if !value.is_finite() {
-        let message = format!("{value} has no digits for a template");
+        let message = format!("{value} cannot be formatted with a number template");
         return Err(Error::new(Code::ValueOutOfRange, message));
     }
     if template.is_scientific {
@@ -32,7 +32,7 @@ pub fn float(template: &Template, value: f64, precision: usize) -> Result<String
         return Ok(format!("{space}{mantissa}e{}", signed(exponent)));
     }
     let value = value * 10_f64.powi(template.shift as i32);
-    // Digits past those that the type keeps would be made up.
+    // Digits beyond the type's precision would be noise.
     let whole = format!("{:.0}", value.abs()).len();
     let kept = if template.is_roman { 0 } else { template.fraction.min(precision.saturating_sub(whole)) };
     let shown = format!("{:.*}", kept, value.abs());
@@ -44,7 +44,8 @@ fn signed(exponent: i32) -> String {
     format!("{}{:02}", if exponent < 0 { '-' } else { '+' }, exponent.unsigned_abs())
 }
 
-/// Digits with their point moved to the right by `shift`, and `fraction` of them behind it; one before it at least.
+/// Moves the point right by `shift` and rounds to `fraction` fractional digits, keeping at least one digit before the
+/// point.
 fn rounded(digits: &str, scale: usize, shift: usize, fraction: usize) -> String {
     let (dropped, missing) = (scale.saturating_sub(shift + fraction), (shift + fraction).saturating_sub(scale));
     let width = dropped + fraction + 1;
@@ -81,7 +82,7 @@ fn scientific(is_negative: bool, digits: &str, scale: u32, fraction: usize) -> S
 }
 
 impl Template {
-    /// A number by the template: its sign, and its digits before and behind the point, as many of these as the template has.
+    /// Formats a number from its sign and its digits before and after the point. `fraction` has the template's length.
     fn written(&self, is_negative: bool, whole: &str, fraction: &str) -> String {
         let is_too_long = whole.len() > self.whole && !self.is_roman;
         let hashes = "#".repeat(self.whole.max(self.fraction));
@@ -117,19 +118,19 @@ struct Writer<'a> {
     out: String,
     is_negative: bool,
     has_sign: bool,
-    /// Whether there is a digit before the place.
+    /// Whether a digit has been written.
     has_begun: bool,
-    /// Whether digits behind the point were asked for and are known, also when none of them is shown.
+    /// Whether the number has fractional digits for the template, even if none is shown.
     has_fraction: bool,
     blanks: usize,
     whole: &'a str,
     fraction: &'a str,
-    /// Digits of the template that were passed.
+    /// The number of the template's digits processed so far.
     at: usize,
 }
 
 impl Writer<'_> {
-    /// What stands before the first digit.
+    /// Writes the sign before the first digit.
     fn sign(&mut self) {
         if std::mem::replace(&mut self.has_sign, true) {
             return;
@@ -146,7 +147,7 @@ impl Writer<'_> {
         self.out.extend(sign);
     }
 
-    /// What stands behind the last one.
+    /// Writes the sign after the last digit.
     fn end(&mut self) {
         match (self.template.place, self.is_negative) {
             (Place::Behind, is_negative) => self.out.push(if is_negative { '-' } else { '+' }),
@@ -182,7 +183,7 @@ impl Writer<'_> {
                 false => self.fill(),
             }
         } else if self.whole == "0" && template.zeros_from.is_none() && template.fraction > 0 {
-            // The 0 before a point shows only where nothing else does.
+            // A lone 0 before the point is shown only if no other digit is.
             match template.is_plain && self.fraction.is_empty() {
                 true => {
                     self.sign();
@@ -204,7 +205,7 @@ impl Writer<'_> {
         let template = self.template;
         match part {
             Part::Digit(_) => self.digit(),
-            // A point that nothing can follow is left out.
+            // A point without following digits is omitted.
             Part::Point if self.has_fraction || is_too_long => {
                 self.sign();
                 self.out.push('.');
@@ -231,7 +232,7 @@ impl Writer<'_> {
     }
 }
 
-/// Numbers from 1 to 3999; others can not be written.
+/// Formats a number from 1 to 3999 in Roman numerals; others become `#` signs.
 fn roman(digits: &str) -> String {
     const SIGNS: [(u32, &str); 13] = [
         (1000, "M"),

@@ -1,29 +1,29 @@
-//! Dates, times and intervals by a template.
+//! Formats dates, times and intervals by a template, for `to_char`.
 
 use crate::engine::functions::templates::fields::{DAYS, Field, MONTHS, Part, Pattern, ROMAN_MONTHS, ordinal};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
 use model::{Code, Error, Result};
 
-/// Days that astronomers count to 1970, from 4714 BC on.
+/// The Julian day of 1970-01-01, counted from 4714 BC.
 pub const JULIAN_OF_1970: i64 = 2_440_588;
 const DAYS_PER_MONTH: i64 = 30;
 
-/// What a calendar and a clock show, or an interval has: all of its parts may be negative.
+/// The fields of a timestamp or an interval. All of them may be negative.
 #[derive(Clone, Copy, Debug)]
 pub struct Shown {
     year: i64,
     month: i64,
     day: i64,
-    /// Microseconds of the day, of which an interval may have more than one.
+    /// Microseconds of the day. An interval may have more than a day's.
     micros: i64,
-    /// Days since 1970; None of an interval, which has no date.
+    /// Days since 1970; None for an interval, which has no date.
     days: Option<i64>,
     /// The name of the zone, which is always UTC.
     zone: &'static str,
 }
 
 impl Shown {
-    /// A timestamp in microseconds since 1970.
+    /// Splits a timestamp, in microseconds since 1970, into fields.
     pub fn moment(micros: i64, zone: &'static str) -> Self {
         let days = micros.div_euclid(MICROS_PER_DAY);
         let (year, month, day) = civil_from_days(days);
@@ -34,15 +34,15 @@ impl Shown {
         Self { year: months / 12, month: months % 12, day: days, micros, days: None, zone: "" }
     }
 
-    /// The date's days since 1970.
+    /// Returns the days since 1970. Fails for an interval.
     fn days(&self, pattern: &Pattern) -> Result<i64> {
         self.days.ok_or_else(|| {
-            let message = format!("an interval has no {}: it is at no place of the calendar", pattern.name);
+            let message = format!("pattern {} is invalid for an interval, which has no calendar date", pattern.name);
             Error::new(Code::InvalidStatement, message)
         })
     }
 
-    /// The year as it is counted before Christ, where no year is 0.
+    /// Returns the year as displayed: BC years are positive, and there is no year 0.
     fn counted_year(&self) -> i64 {
         if self.days.is_some() && self.year <= 0 { 1 - self.year } else { self.year }
     }
@@ -97,7 +97,7 @@ impl Shown {
     }
 
     fn write_name(&self, pattern: &Pattern, out: &mut String) -> Result<()> {
-        // Months of an interval may be negative: those are counted from the end.
+        // Negative months of an interval count from the end of the year.
         let last = if self.month < 0 || self.year < 0 && self.month == 0 { 12 } else { 11 };
         let month = |names: &[&'static str; 12]| names[(self.month + last).rem_euclid(12) as usize];
         let (name, width) = match pattern.field {
@@ -158,7 +158,7 @@ impl Shown {
             }
             _ => match self.number(pattern)? {
                 Some((number, width)) => {
-                    // A minus has room of its own, but not before days and weeks.
+                    // A minus sign widens the field, except for days and weeks.
                     let is_wider = !matches!(pattern.field, Field::Day | Field::DayOfYear | Field::Week) && width > 0;
                     let width = fill(width + usize::from(number < 0 && is_wider));
                     out.push_str(&format!("{number:0width$}"));
@@ -175,9 +175,9 @@ impl Shown {
         Ok(())
     }
 
-    /// The time written by a template.
+    /// Formats the value by a template.
     ///
-    /// Errors: `InvalidStatement` for what an interval does not have.
+    /// Errors: `InvalidStatement` for a pattern that is invalid for an interval.
     pub fn written(&self, parts: &[Part]) -> Result<String> {
         let mut out = String::new();
         for part in parts {
@@ -194,24 +194,24 @@ fn pick(is_first: bool, dots: bool, names: [&'static str; 4]) -> &'static str {
     names[usize::from(!is_first) * 2 + usize::from(dots)]
 }
 
-/// The last digits of a year; all of it for four.
+/// Returns the last digits of a year, or the whole year for four digits.
 fn last(year: i64, digits: u32) -> i64 {
     if digits < 4 { year % 10_i64.pow(digits) } else { year }
 }
 
-/// The day of the week, from 0, which is a Sunday.
+/// Returns the day of the week, where Sunday is 0.
 fn weekday(days: i64) -> i64 {
     (days + 4).rem_euclid(7)
 }
 
-/// The year that a day's week belongs to, which begins with the week of its first Thursday, and the days since then.
+/// Returns a day's ISO year, which begins with the week of its first Thursday, and the days since that year began.
 fn iso_week(days: i64) -> (i64, i64) {
     let thursday = days - (weekday(days) + 6) % 7 + 3;
     let (year, ..) = civil_from_days(thursday);
     (year, days - week_one(year))
 }
 
-/// The Monday of the first week of a year.
+/// Returns the Monday of the first ISO week of a year.
 pub fn week_one(year: i64) -> i64 {
     let fourth = days_from_civil(year, 1, 4);
     fourth - (weekday(fourth) + 6) % 7

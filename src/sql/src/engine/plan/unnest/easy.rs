@@ -1,4 +1,5 @@
-//! Subqueries that the engine's own rules compute rightly: they make shorter plans of them.
+//! Recognises the subqueries that DataFusion's own rules decorrelate correctly. They are left to those rules, which
+//! give shorter plans.
 
 use crate::engine::plan::unnest::free::{free, subquery_of};
 use crate::engine::plan::unnest::groups::counts;
@@ -15,32 +16,32 @@ pub fn has_subquery(expr: &Expr) -> bool {
     expr.exists(&mut |part| Ok(subquery_of(part).is_some())).unwrap_or(true)
 }
 
-/// `x IN (subquery)` as a conjunct of WHERE, whose subquery is uncorrelated: whatever it is made of, a semi join with
-/// it takes the rows for which it is true. Its own subqueries have to be taken apart before.
+/// Matches `x IN (uncorrelated subquery)` as a conjunct of WHERE. A semi join computes it correctly, whatever the
+/// subquery contains. The subquery's own subqueries must be decorrelated first.
 pub fn stands_alone(expr: &Expr) -> Option<&InSubquery> {
-    let Expr::InSubquery(within) = expr else { return None };
-    let has_columns = !within.expr.column_refs().is_empty() && !has_subquery(&within.expr);
-    (has_columns && !within.negated && !is_correlated(&within.subquery.subquery)).then_some(within)
+    let Expr::InSubquery(membership) = expr else { return None };
+    let has_columns = !membership.expr.column_refs().is_empty() && !has_subquery(&membership.expr);
+    (has_columns && !membership.negated && !is_correlated(&membership.subquery.subquery)).then_some(membership)
 }
 
-/// A conjunct of WHERE that becomes a semi join: EXISTS and IN over plain selections, NOT IN of a column alone, and comparisons
-/// with aggregates over rows that are tied to the outer row by equality.
+/// Whether a conjunct of WHERE can be left to DataFusion: EXISTS and IN over plain selections, NOT IN of a plain
+/// column, and comparisons with aggregates that are correlated by equality.
 pub fn is_conjunct(expr: &Expr) -> bool {
     match expr {
         Expr::Exists(exists) => is_correlated(&exists.subquery.subquery) && is_selection(&exists.subquery.subquery),
         Expr::Not(inner) => matches!(&**inner, Expr::Exists(_)) && is_conjunct(inner),
-        Expr::InSubquery(within) => {
-            let plan = &within.subquery.subquery;
-            let has_columns = !within.expr.column_refs().is_empty();
-            let thinks_of_nulls = !within.negated || !is_correlated(plan) && is_column(&within.expr);
-            let is_plain = thinks_of_nulls && !has_subquery(&within.expr) && is_selection(plan);
+        Expr::InSubquery(membership) => {
+            let plan = &membership.subquery.subquery;
+            let has_columns = !membership.expr.column_refs().is_empty();
+            let handles_nulls = !membership.negated || !is_correlated(plan) && is_column(&membership.expr);
+            let is_plain = handles_nulls && !has_subquery(&membership.expr) && is_selection(plan);
             has_columns && is_plain && are_told_apart(plan, Some(plan))
         }
         other => is_projected(other),
     }
 }
 
-/// An expression whose subqueries are all aggregates over rows that are tied to the outer row by equality.
+/// Whether all subqueries of an expression are aggregates that are correlated by equality.
 pub fn is_projected(expr: &Expr) -> bool {
     let mut easy = true;
     let walked = expr.apply(&mut |part| {
@@ -56,8 +57,9 @@ pub fn is_projected(expr: &Expr) -> bool {
     easy && walked.is_ok()
 }
 
-/// A column, perhaps as another type. Of anything else the engine does not know for NOT IN that it can be NULL where its
-/// columns can not, as NULLIF can, and what becomes a constant, as `NULL || a` does, makes it forget the NULLs on the right.
+/// Whether an expression is a column, possibly cast. DataFusion's NOT IN is wrong for anything else: it misses that
+/// NULLIF of non-nullable columns can be NULL, and it ignores NULLs on the right if the left folds to a constant, as
+/// `NULL || a` does.
 fn is_column(expr: &Expr) -> bool {
     match expr {
         Expr::Cast(cast) => is_column(&cast.expr),
@@ -69,42 +71,42 @@ fn is_correlated(plan: &LogicalPlan) -> bool {
     free(plan).map_or(true, |outer| !outer.is_empty())
 }
 
-/// Rows of tables, joined, filtered and projected; only the filters are correlated.
+/// Whether a plan only joins, filters and projects tables, and only its filters are correlated.
 fn is_selection(plan: &LogicalPlan) -> bool {
     is_made_of(plan, &|predicate| !has_subquery(predicate)) && are_told_apart(plan, None)
 }
 
-/// Whether the columns of a subquery that are compared with columns outside have names of their own, among all that come out
-/// of it and of the projections inside: the engine gives all of them one qualifier, and takes `x.id` for `y.id`, or for the
-/// `x.id` outside. `compared` is what comes out, where that is compared too.
+/// Whether the subquery's columns that are compared with outer columns have unique names among its outputs and those of
+/// its inner projections. DataFusion gives them all one qualifier, and would confuse `x.id` with `y.id` or with the
+/// outer `x.id`. `compared` is the plan whose output is compared too, as in IN.
 fn are_told_apart(plan: &LogicalPlan, compared: Option<&LogicalPlan>) -> bool {
     let Ok(outer) = free(plan) else { return false };
-    let mut ties: HashSet<Column> = compared.iter().flat_map(|plan| plan.schema().columns()).collect();
+    let mut compared_columns: HashSet<Column> = compared.iter().flat_map(|plan| plan.schema().columns()).collect();
     let mut others: HashSet<Column> = plan.schema().columns().into_iter().collect();
     let walked = plan.apply(&mut |node| {
         match node {
             LogicalPlan::Filter(filter) => {
                 let conjuncts = split_conjunction(&filter.predicate).into_iter();
                 let compares = conjuncts.filter(|conjunct| conjunct.contains_outer());
-                ties.extend(compares.flat_map(Expr::column_refs).cloned());
+                compared_columns.extend(compares.flat_map(Expr::column_refs).cloned());
             }
             LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) => others.extend(node.schema().columns()),
             _ => {}
         }
         Ok(TreeNodeRecursion::Continue)
     });
-    let is_clear = |tie: &Column| {
-        let mut namesakes = ties.iter().chain(&others).filter(|other| other.name == tie.name);
-        namesakes.all(|other| other == tie) && !outer.iter().any(|(_, column)| column == tie)
+    let is_clear = |compared_column: &Column| {
+        let mut namesakes = compared_columns.iter().chain(&others).filter(|other| other.name == compared_column.name);
+        namesakes.all(|other| other == compared_column) && !outer.iter().any(|(_, column)| column == compared_column)
     };
-    walked.is_ok() && ties.iter().all(is_clear)
+    walked.is_ok() && compared_columns.iter().all(is_clear)
 }
 
 fn is_made_of(plan: &LogicalPlan, filter: &dyn Fn(&Expr) -> bool) -> bool {
     let inner = |plan: &LogicalPlan| is_made_of(plan, filter);
     match plan {
         LogicalPlan::TableScan(_) => true,
-        // The engine takes a correlated filter out of a derived table, and loses the columns that it reads.
+        // DataFusion pulls a correlated filter out of a derived table, and loses the columns that it reads.
         LogicalPlan::SubqueryAlias(alias) => !is_correlated(&alias.input) && inner(&alias.input),
         LogicalPlan::Projection(projection) => projection.expr.iter().all(is_inside) && inner(&projection.input),
         LogicalPlan::Filter(node) => filter(&node.predicate) && inner(&node.input),
@@ -120,13 +122,13 @@ fn is_made_of(plan: &LogicalPlan, filter: &dyn Fn(&Expr) -> bool) -> bool {
     }
 }
 
-/// Whether an expression looks at its own rows only.
+/// Whether an expression has neither subqueries nor outer references.
 fn is_inside(expr: &Expr) -> bool {
     !has_subquery(expr) && !expr.contains_outer()
 }
 
-/// Whether a node divides by a variable or reads a value from a text. The engine computes a subquery for all rows of its
-/// tables, and these would fail for rows that no outer row is tied to.
+/// Whether a node divides by a column or parses a string. DataFusion computes a subquery for all rows of its tables, so
+/// these could fail for rows that match no outer row.
 fn has_partial_function(node: &LogicalPlan) -> bool {
     let schema = merge_schema(&node.inputs());
     let is_text = |expr: &Expr| expr.get_type(&schema).is_ok_and(|ty| ty.is_string());
@@ -143,7 +145,7 @@ fn has_partial_function(node: &LogicalPlan) -> bool {
     node.expressions().iter().any(|expr| expr.exists(&mut |part| Ok(is_partial(part))).unwrap_or(true))
 }
 
-/// One aggregate without GROUP BY over a selection whose filters are correlated by equality only.
+/// Whether a plan is one aggregate without GROUP BY, over a selection that is correlated only by equalities.
 fn is_tied_aggregate(plan: &LogicalPlan) -> bool {
     if has_partial_function(plan) {
         return false;
@@ -162,7 +164,7 @@ fn is_tied_aggregate(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// A condition on inner rows alone, or an equality of an outer column with a column inside.
+/// Whether a condition is uncorrelated, or is an equality of an outer and an inner column.
 fn is_tie(predicate: &Expr) -> bool {
     match predicate {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {

@@ -1,5 +1,5 @@
-//! DISTINCT ON with subqueries or outer columns in it. Its expressions go into a projection below it, where they are handled like
-//! any others: DataFusion can not rebuild the node with other expressions.
+//! Decorrelates DISTINCT ON that contains subqueries or outer columns. DataFusion cannot rebuild the node with other
+//! expressions, so they are moved to a projection below it, where they are handled like any others.
 
 use crate::engine::plan::unnest::push::{Domain, Pushed};
 use crate::engine::plan::unnest::{Unnester, column_exprs};
@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Limit, LogicalPlan, P
 use datafusion::prelude::ident;
 use std::sync::Arc;
 
-/// A DISTINCT ON that reads nothing but the columns of a projection.
+/// A DISTINCT ON that reads only the columns of a projection.
 struct Split {
     projection: LogicalPlan,
     keys: Vec<Expr>,
@@ -24,14 +24,14 @@ impl Split {
 }
 
 impl Unnester {
-    /// The node without subqueries.
+    /// Rewrites the subqueries of a DISTINCT ON as joins.
     pub(super) fn distinct_on(&mut self, on: &DistinctOn) -> DfResult<LogicalPlan> {
         let split = self.split(on)?;
         let input = self.node(split.projection.clone())?.data;
         split.above(input)
     }
 
-    /// The first rows for each combination of outer values.
+    /// Applies DISTINCT ON separately to each combination of outer values.
     pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<Pushed> {
         let mut split = self.split(on)?;
         let (input, keys) = self.push(&split.projection, domain)?;
@@ -43,7 +43,8 @@ impl Unnester {
         Ok((split.above(input)?, keys))
     }
 
-    /// LIMIT above DISTINCT ON, with a sort between them: the order that the limit goes by is a part of the latter.
+    /// Inserts a sort between a LIMIT and the DISTINCT ON below it, whose own ORDER BY is the order that the limit
+    /// needs.
     pub(super) fn limit_above_sort(&mut self, limit: &Limit, on: &DistinctOn) -> DfResult<LogicalPlan> {
         let mut split = self.split(on)?;
         let mut order = Vec::new();

@@ -1,6 +1,6 @@
-//! Which columns outside of itself a plan looks at, through any number of levels of subqueries.
+//! Finds the outer columns that a plan references, through any number of subquery levels.
 //!
-//! The engine's own list in a `Subquery` ends at its first level; a reference that skips a level would be missed.
+//! DataFusion's own list in a `Subquery` covers only one level, and misses a reference that skips a level.
 
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -12,28 +12,30 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, Subquery};
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// A column of a query outside.
+/// A column of an outer query.
 pub type Outer = (FieldRef, Column);
 
-/// The subquery of an expression that has one.
+/// Returns the subquery of an EXISTS, IN, ANY, ALL or scalar subquery expression.
 pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {
         Expr::ScalarSubquery(subquery) => Some(subquery),
         Expr::Exists(exists) => Some(&exists.subquery),
-        Expr::InSubquery(within) => Some(&within.subquery),
+        Expr::InSubquery(membership) => Some(&membership.subquery),
         Expr::SetComparison(comparison) => Some(&comparison.subquery),
         _ => None,
     }
 }
 
-/// The expression with another plan as its subquery.
+/// Replaces the subquery of an expression with another plan.
 pub fn with_subquery(expr: Expr, plan: LogicalPlan) -> Expr {
     let subquery =
         Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() };
     match expr {
         Expr::ScalarSubquery(_) => Expr::ScalarSubquery(subquery),
         Expr::Exists(exists) => Expr::Exists(datafusion::logical_expr::expr::Exists { subquery, ..exists }),
-        Expr::InSubquery(within) => Expr::InSubquery(datafusion::logical_expr::expr::InSubquery { subquery, ..within }),
+        Expr::InSubquery(membership) => {
+            Expr::InSubquery(datafusion::logical_expr::expr::InSubquery { subquery, ..membership })
+        }
         Expr::SetComparison(comparison) => {
             Expr::SetComparison(datafusion::logical_expr::expr::SetComparison { subquery, ..comparison })
         }
@@ -41,7 +43,7 @@ pub fn with_subquery(expr: Expr, plan: LogicalPlan) -> Expr {
     }
 }
 
-/// The lateral subquery that the right side of a join is, with the name it has there.
+/// Returns the right side of a join if it is a lateral subquery, with or without an alias.
 pub fn lateral_of(join: &Join) -> Option<&Subquery> {
     match &*join.right {
         LogicalPlan::Subquery(subquery) => Some(subquery),
@@ -53,14 +55,14 @@ pub fn lateral_of(join: &Join) -> Option<&Subquery> {
     }
 }
 
-/// Columns outside of `plan` that it looks at, each once.
+/// Returns the distinct outer columns that `plan` references.
 pub fn free(plan: &LogicalPlan) -> DfResult<Vec<Outer>> {
     let mut found = Vec::new();
     collect(plan, &mut found)?;
     Ok(found)
 }
 
-/// The outer columns that the subqueries of an expression read.
+/// Returns the outer columns that the subqueries of an expression read.
 pub fn read_by_subqueries(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = Vec::new();
     expr.apply(&mut |part| {
@@ -103,7 +105,7 @@ fn add(found: &mut Vec<Outer>, outer: Outer) {
     }
 }
 
-/// Gives columns outside of a plan other names, where `rename` knows one: at all levels that see the same column.
+/// Renames the outer references of a plan for which `rename` returns a column, at all levels that see the same column.
 pub fn rename_free(plan: LogicalPlan, rename: &dyn Fn(&Column) -> Option<Outer>) -> DfResult<LogicalPlan> {
     let renamed = plan.transform_up(&mut |node| {
         let here = merge_schema(&node.inputs());

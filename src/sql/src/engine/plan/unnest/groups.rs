@@ -1,7 +1,7 @@
-//! Aggregates of a correlated subquery: the outer values become keys of every group.
+//! Decorrelates the aggregates of a subquery: the outer values become keys of every group.
 //!
-//! An aggregate without GROUP BY has a row even where its input has none, and so has an empty grouping set, such as the total of a
-//! ROLLUP. These rows come from an outer join of the domain with the groups.
+//! An aggregate without GROUP BY returns a row even for empty input, and so does an empty grouping set, such as the
+//! total of a ROLLUP. These rows come from an outer join of the domain with the groups.
 
 use crate::engine::plan::unnest::push::{Domain, Pushed};
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys};
@@ -62,7 +62,7 @@ impl Unnester {
         self.united(parts, &columns, domain)
     }
 
-    /// One row for each combination of the domain, with aggregates over all its rows.
+    /// Builds one row for each combination of the domain, with aggregates over all its rows.
     fn total(&mut self, (input, keys): Pushed, calls: Vec<Expr>, domain: &Domain) -> DfResult<Pushed> {
         let is_count: Vec<bool> = calls.iter().map(counts).collect();
         let grouped = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), column_exprs(&keys), calls)?);
@@ -81,14 +81,15 @@ impl Unnester {
         Ok((projected.build()?, outer_keys))
     }
 
-    /// The rows of several plans together. Each comes with its expressions for `columns` and, behind those, for the keys.
+    /// Builds the union of several plans. Each comes with its expressions for `columns`, followed by those for the
+    /// keys.
     fn united(
         &mut self,
         parts: Vec<(LogicalPlan, Vec<Expr>)>,
         columns: &[Column],
         domain: &Domain,
     ) -> DfResult<Pushed> {
-        // A union loses qualifiers, without which two columns may have one name.
+        // A union drops qualifiers, without which two columns may have the same name.
         let mut names: Vec<String> = columns.iter().map(|_| self.name("column")).collect();
         names.extend(domain.outer.iter().map(|_| self.name("key")));
         let mut inputs = Vec::with_capacity(parts.len());
@@ -109,7 +110,7 @@ impl Unnester {
     }
 }
 
-/// The sets that a ROLLUP or CUBE stands for.
+/// Expands a ROLLUP or CUBE into grouping sets.
 fn expanded(sets: &GroupingSet) -> DfResult<Vec<Vec<Expr>>> {
     Ok(match sets {
         GroupingSet::Rollup(keys) => (0..=keys.len()).rev().map(|count| keys[..count].to_vec()).collect(),
@@ -126,13 +127,13 @@ fn call_of(expr: &Expr) -> Option<&AggregateFunction> {
     }
 }
 
-/// The value of a call of `grouping` in the empty set: a bit for each argument. None for other aggregates.
+/// Returns the value of a `grouping` call in the empty set: one bit per argument. None for other aggregates.
 fn grouping_of_total(expr: &Expr) -> Option<Expr> {
     let call = call_of(expr).filter(|call| call.func.name() == "grouping")?;
     Some(lit(call.params.args.iter().fold(0_i32, |bits, _| (bits << 1) | 1)))
 }
 
-/// Whether an aggregate returns 0, and not NULL, where there are no rows.
+/// Whether an aggregate returns 0, and not NULL, for empty input.
 pub fn counts(expr: &Expr) -> bool {
     call_of(expr).is_some_and(|call| matches!(call.func.name(), "count" | "regr_count" | "approx_distinct"))
 }

@@ -1,20 +1,21 @@
-//! Correlated subqueries, as joins.
+//! Decorrelation: turns correlated subqueries into joins.
 //!
-//! The engine's own rules turn the simple ones into semi joins and grouped joins, and refuse the rest: those without an
-//! equality, under LIMIT or set operations, in places other than WHERE, across levels. What they would refuse, or
-//! compute wrongly, is taken apart here, before them and by one method that always applies: the distinct values of the
-//! outer columns (the *domain*) are joined with the subquery from the inside (`push`), and the subquery's result for
-//! each combination is joined back to the rows outside.
+//! DataFusion's rules turn simple subqueries into semi joins and grouped joins. They reject the rest: those without an
+//! equality, under LIMIT or set operations, outside WHERE, or correlated across levels. Subqueries that they would
+//! reject or get wrong are rewritten here first, by one general method. For `SELECT (SELECT max(b) FROM u WHERE u.a <
+//! t.a) FROM t`:
 //!
-//! | expression        | what is joined back by the outer columns                 | stands for it |
-//! |-------------------|----------------------------------------------------------|---------------|
-//! | EXISTS            | the combinations that have rows                           | whether one is there |
-//! | scalar            | the value, or the first value and the number of rows      | the value; two rows are an error |
-//! | IN                | counts of rows and of values; the distinct values         | CASE, with NULL where SQL has it |
-//! | ANY, ALL          | counts, the least and the greatest value                  | CASE, with NULL where SQL has it |
-//! | LATERAL           | the rows                                                  | |
+//! 1. Compute the *domain*, the distinct values of the outer columns: `SELECT DISTINCT a FROM t`.
+//! 2. Push a join with the domain into the subquery (`push`). It now returns `max(b)` for each value of `t.a`.
+//! 3. Join this result back to the outer rows on `t.a`.
 //!
-//! Comes in: a plan as the planner made it. Goes out: the same without such subqueries.
+//! | expression | joined back on the outer columns                     | replaced by                            |
+//! |------------|------------------------------------------------------|----------------------------------------|
+//! | EXISTS     | the domain values that have rows                     | whether a match exists                 |
+//! | scalar     | the value, or the first value and the number of rows | the value; two rows are an error       |
+//! | IN         | counts of rows and of values; the distinct values    | a CASE with SQL's three-valued result  |
+//! | ANY, ALL   | counts, the least and the greatest value             | a CASE with SQL's three-valued result  |
+//! | LATERAL    | the rows                                             |                                        |
 
 mod easy;
 mod first_rows;
@@ -46,9 +47,9 @@ use push::{Domain, Pushed};
 pub use refresh::refreshed;
 use std::sync::Arc;
 
-/// Takes the subqueries of a plan apart.
+/// Rewrites the correlated subqueries of an unoptimised plan as joins.
 ///
-/// Errors: `Unsupported` for what cannot be: correlated subqueries within WITH RECURSIVE.
+/// Errors: `Unsupported` for correlated subqueries within WITH RECURSIVE.
 pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
@@ -58,32 +59,36 @@ pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 struct Unnester {
-    /// Names that were given away.
+    /// The number of names generated so far.
     names: usize,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {
     let what = plan.display().to_string();
     let what = what.split([':', ' ']).next().unwrap_or_default().to_lowercase();
-    let message = format!("a correlated subquery is not supported within this step: {what}");
-    wrap(Error::new(Code::Unsupported, message).with_hint("write it as a join, or look outside in its WHERE clause"))
+    let message = format!("a correlated subquery is not supported in this plan node: {what}");
+    wrap(
+        Error::new(Code::Unsupported, message)
+            .with_hint("write it as a join, or reference outer columns only in its WHERE clause"),
+    )
 }
 
-/// Columns as expressions, without the internal one of grouping sets: it is gone once `grouping` is resolved.
+/// Converts columns to expressions, without the internal column of grouping sets, which is removed once `grouping` is
+/// resolved.
 fn column_exprs(columns: &[Column]) -> Vec<Expr> {
     columns.iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).cloned().map(Expr::Column).collect()
 }
 
-/// A column with its type, as one side of a join has it.
+/// Returns a column of one side of a join with its type and nullability.
 fn typed(column: &Column, schema: &DFSchema) -> DfResult<(Expr, DataType, bool)> {
     let field = schema.field_from_column(column)?;
     Ok((Expr::Column(column.clone()), field.data_type().clone(), field.is_nullable()))
 }
 
-/// The condition that rows are of the same combination, NULLs included.
+/// Builds the join condition that two key lists are equal, with NULL equal to NULL.
 ///
-/// By plain equalities of what is never NULL: a join that takes NULLs for equal would do so for every condition that the
-/// optimiser moves into it.
+/// It uses plain equalities of non-NULL values. A join that treats NULLs as equal would do so for every condition that
+/// the optimiser moves into it.
 fn same_keys(
     left: &[Column],
     right: &[Column],
@@ -99,7 +104,7 @@ fn same_keys(
     Ok(same)
 }
 
-/// The condition that two values of a type are equal, or both NULL, as equalities that a join can look up.
+/// Builds the condition that two values are equal or both NULL, as equalities that a hash join can use.
 pub fn same_values(l: Expr, r: Expr, is_nullable: bool, ty: &DataType) -> Vec<Expr> {
     if !is_nullable {
         return vec![l.eq(r)];
@@ -115,8 +120,8 @@ pub fn same_values(l: Expr, r: Expr, is_nullable: bool, ty: &DataType) -> Vec<Ex
     vec![filled(l.clone()).eq(filled(r.clone())), l.is_null().eq(r.is_null())]
 }
 
-/// The node with what its inputs, whose subqueries are joins by now, have NULLs in: a scalar subquery passes for never NULL
-/// when what it selects never is, but gives NULL when it finds no row.
+/// Recomputes a node's nullability after the subqueries of its inputs have become joins. DataFusion considers a scalar
+/// subquery non-nullable if its column is, but it gives NULL when it finds no row.
 fn with_nulls(node: LogicalPlan) -> DfResult<LogicalPlan> {
     match node {
         LogicalPlan::Projection(_)
@@ -137,7 +142,7 @@ fn with_nulls(node: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 impl Unnester {
-    /// A name that no user's column has.
+    /// Generates a name that no user column has.
     fn name(&mut self, what: &str) -> String {
         self.names += 1;
         format!("__{what}_{}", self.names)
@@ -167,14 +172,14 @@ impl Unnester {
         }
     }
 
-    /// WHERE: conjuncts that the engine's semi joins get right are left to them.
+    /// Rewrites WHERE. Conjuncts that DataFusion's semi joins handle correctly are left to them.
     fn filter(&mut self, filter: Filter) -> DfResult<LogicalPlan> {
         let (mut hard, mut easy) = (Vec::new(), Vec::new());
         for expr in split_conjunction_owned(filter.predicate) {
-            if let Some(within) = easy::stands_alone(&expr) {
-                let inner = self.plan(within.subquery.subquery.as_ref().clone())?;
+            if let Some(membership) = easy::stands_alone(&expr) {
+                let inner = self.plan(membership.subquery.subquery.as_ref().clone())?;
                 let columns = column_exprs(&inner.schema().columns());
-                // The engine's rule wants a projection, which VALUES for one is not.
+                // DataFusion's rule requires a projection, which VALUES, for example, is not.
                 let inner = LogicalPlanBuilder::from(inner).project(columns)?.build()?;
                 easy.push(with_subquery(expr, inner));
             } else if easy::has_subquery(&expr) && !easy::is_conjunct(&expr) {
@@ -201,7 +206,7 @@ impl Unnester {
         LogicalPlanBuilder::from(filtered).project(column_exprs(&columns))?.build()
     }
 
-    /// A node of one input, which gets columns for its subqueries.
+    /// Rewrites a node with one input, which gets columns for the node's subqueries.
     fn other(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         let is_easy = matches!(node, LogicalPlan::Projection(_)) && node.expressions().iter().all(easy::is_projected);
         let [input] = node.inputs()[..] else {
@@ -218,7 +223,7 @@ impl Unnester {
             exprs.push(name.restore(self.expression(expr, &mut input, &[])?));
         }
         let plan = node.with_new_exprs(exprs, vec![input.plan])?;
-        // What passes its input on passes the new columns on too.
+        // A node that passes its input through also passes the new columns, so project them away.
         let plan = match plan.schema().fields().len() == columns.len() {
             true => plan,
             false => LogicalPlanBuilder::from(plan).project(column_exprs(&columns))?.build()?,
@@ -226,7 +231,7 @@ impl Unnester {
         Ok(Transformed::yes(plan))
     }
 
-    /// ON: of an inner join it is a filter; of an outer join, a subquery may look at one side.
+    /// Rewrites ON. For an inner join it becomes a filter; in an outer join, a subquery may reference only one side.
     fn join(&mut self, join: Join) -> DfResult<LogicalPlan> {
         let columns = join.schema.columns();
         let Some(condition) = join.filter.clone() else { return Err(unsupported(&LogicalPlan::Join(join))) };
@@ -239,8 +244,8 @@ impl Unnester {
         let condition = condition.transform_up(&mut |part| {
             let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
             let mut seen: Vec<Column> = free(&subquery.subquery)?.into_iter().map(|(_, column)| column).collect();
-            if let Expr::InSubquery(within) = &part {
-                seen.extend(within.expr.column_refs().into_iter().cloned());
+            if let Expr::InSubquery(membership) = &part {
+                seen.extend(membership.expr.column_refs().into_iter().cloned());
             }
             if let Expr::SetComparison(comparison) = &part {
                 seen.extend(comparison.expr.column_refs().into_iter().cloned());
@@ -250,7 +255,7 @@ impl Unnester {
             } else if seen.iter().all(|column| right.schema().has_column(column)) {
                 self.subquery(part, &right.clone(), &mut right).map(Transformed::yes)
             } else {
-                let message = "a subquery in ON of an outer join looks at both sides of it: this is not supported";
+                let message = "a subquery in ON of an outer join cannot reference both sides of the join";
                 Err(wrap(Error::new(Code::Unsupported, message)))
             }
         })?;
@@ -267,7 +272,7 @@ impl Unnester {
         LogicalPlanBuilder::from(LogicalPlan::Join(joined)).project(column_exprs(&columns))?.build()
     }
 
-    /// LATERAL: for each row on the left, the rows that the right gives for it.
+    /// Rewrites a LATERAL join as an ordinary join on the outer columns.
     fn lateral(&mut self, join: &Join) -> DfResult<LogicalPlan> {
         let whole = LogicalPlan::Join(join.clone());
         let Some(subquery) = lateral_of(join) else { return Err(unsupported(&whole)) };
@@ -282,12 +287,12 @@ impl Unnester {
             keys.iter_mut().for_each(|key| key.relation = Some(alias.alias.clone()));
         }
         let same = same_keys(&outer, &keys, left.schema(), right.schema())?;
-        let met = same.into_iter().chain(join.filter.clone()).reduce(Expr::and);
+        let condition = same.into_iter().chain(join.filter.clone()).reduce(Expr::and);
         let joined = Join::try_new(
             Arc::new(left),
             Arc::new(right),
             join.on.clone(),
-            met,
+            condition,
             join.join_type,
             join.join_constraint,
             join.null_equality,
@@ -301,7 +306,8 @@ impl Unnester {
         LogicalPlanBuilder::from(joined).project(columns)?.build()
     }
 
-    /// The subquery for all combinations of values that `input` has; its keys, and the outer columns that they are.
+    /// Plans a subquery for all combinations of outer values in `input`. Returns the plan, its key columns, and the
+    /// outer columns that they correspond to.
     fn dependent(
         &mut self,
         input: &LogicalPlan,

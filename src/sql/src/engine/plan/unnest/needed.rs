@@ -1,5 +1,5 @@
-//! The rows for which a subquery is needed. `CASE WHEN t.a <> 0 THEN (SELECT 1 / t.a) END` is computed for the outer
-//! values of only those rows where the condition holds, so that it does not fail for the others.
+//! Restricts a subquery to the outer rows that need it. In `CASE WHEN t.a <> 0 THEN (SELECT 1 / t.a) END`, the subquery
+//! is computed only for rows where the condition holds, so that it does not fail for the others.
 
 use crate::engine::plan::calls::is_volatile;
 use crate::engine::plan::guards::may_fail;
@@ -13,7 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalP
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// When an expression reads its next operand.
+/// The rule by which an expression decides whether to evaluate its next operand.
 #[derive(Clone, Copy)]
 enum Reads {
     Always,
@@ -36,7 +36,7 @@ impl Reads {
         }
     }
 
-    /// The conditions under which the operand behind `before` is read.
+    /// Returns the conditions under which the operand after `before` is evaluated.
     fn conditions(self, before: &[Expr]) -> Vec<Expr> {
         let is_not = |expr: &Expr, value: bool| binary_expr(expr.clone(), Operator::IsDistinctFrom, lit(value));
         match self {
@@ -57,7 +57,7 @@ impl Reads {
 /// The input of a node, which gets columns for the node's subqueries.
 pub(super) struct Input {
     pub plan: LogicalPlan,
-    /// Subqueries that are computed for all rows, and what stands for them: equal expressions have to stay equal.
+    /// The subqueries that were joined for all rows, with their replacements. Equal expressions must stay equal.
     joined: Vec<(Expr, Expr)>,
 }
 
@@ -68,7 +68,7 @@ impl Input {
 }
 
 impl Unnester {
-    /// An expression without its subqueries. Its value is read where all of `needed` hold.
+    /// Replaces the subqueries of an expression. Its value is used only for rows where all of `needed` hold.
     pub(super) fn expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
         let (reads, mut before) = (Reads::of(&expr), Vec::new());
         let changed = expr.map_children(&mut |operand| {
@@ -94,8 +94,8 @@ impl Unnester {
     }
 }
 
-/// The rows of `input` that a subquery is computed for; None for all. Conditions that may fail themselves are left out:
-/// as filters they could be moved to rows that the query never computes them for.
+/// Returns the rows of `input` for which a subquery must be computed; None for all. Conditions that may fail are left
+/// out: as filters they could be pushed down to rows for which the query never evaluates them.
 fn needing(subquery: &LogicalPlan, input: &LogicalPlan, needed: &[Expr]) -> DfResult<Option<LogicalPlan>> {
     let schema = input.schema();
     let is_usable = |condition: &&Expr| {
@@ -111,8 +111,8 @@ fn needing(subquery: &LogicalPlan, input: &LogicalPlan, needed: &[Expr]) -> DfRe
     Ok(Some(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(source(input, &read).clone()))?)))
 }
 
-/// The smallest part of a plan that has the same combinations of values in some columns. Above all it leaves out the
-/// subqueries that were joined before, with which each further one would at least double the size of the plan.
+/// Returns the smallest subplan that has the same combinations of values in these columns. In particular it skips the
+/// subqueries that were joined earlier; otherwise each further subquery would at least double the plan.
 pub(super) fn source<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
     match plan {
         LogicalPlan::Join(join)

@@ -1,4 +1,4 @@
-//! What stands for a subquery expression once its result is joined to the rows outside.
+//! Joins a subquery's result to the outer rows, and builds the expression that replaces the subquery.
 
 use crate::engine::functions::only_row;
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};
@@ -9,7 +9,7 @@ use datafusion::functions_aggregate::expr_fn::{count, first_value, max, min};
 use datafusion::logical_expr::expr::{InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when};
 
-/// A subquery's result beside the rows outside: its one column, and the keys it is found by.
+/// A decorrelated subquery: its plan, its value column, and the keys that join it to the outer columns.
 struct Answer {
     plan: LogicalPlan,
     value: Column,
@@ -22,27 +22,27 @@ fn null() -> Expr {
 }
 
 impl Unnester {
-    /// Puts the subquery's result beside the rows of `input`, and gives what stands for it. It is computed for
-    /// `needing`, which are all or some of these rows.
-    pub(super) fn subquery(&mut self, expr: Expr, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+    /// Joins the subquery's result to `input`, and returns the expression that replaces the subquery. It is computed
+    /// for `outer_rows`, which are all or some of the rows of `input`.
+    pub(super) fn subquery(&mut self, expr: Expr, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
         match expr {
             Expr::Exists(exists) => {
-                let found = self.exists(&exists.subquery.subquery, needing, input)?;
+                let found = self.exists(&exists.subquery.subquery, outer_rows, input)?;
                 Ok(if exists.negated { found.is_null() } else { found.is_not_null() })
             }
-            Expr::ScalarSubquery(subquery) => self.scalar(&subquery.subquery, needing, input),
+            Expr::ScalarSubquery(subquery) => self.scalar(&subquery.subquery, outer_rows, input),
             Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                let found = self.within(*expr, &subquery.subquery, needing, input)?;
+                let found = self.within(*expr, &subquery.subquery, outer_rows, input)?;
                 Ok(if negated { Expr::Not(Box::new(found)) } else { found })
             }
-            Expr::SetComparison(comparison) => self.quantified(comparison, needing, input),
+            Expr::SetComparison(comparison) => self.quantified(comparison, outer_rows, input),
             other => Ok(other),
         }
     }
 
-    fn answer(&mut self, needing: &LogicalPlan, plan: &LogicalPlan) -> DfResult<Answer> {
+    fn answer(&mut self, outer_rows: &LogicalPlan, plan: &LogicalPlan) -> DfResult<Answer> {
         let Some(value) = plan.schema().columns().into_iter().next() else { return Err(unsupported(plan)) };
-        let (inner, keys, outer) = self.dependent(needing, plan)?;
+        let (inner, keys, outer) = self.dependent(outer_rows, plan)?;
         let name = self.name("value");
         let mut exprs = vec![Expr::Column(value).alias(&name)];
         let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
@@ -52,9 +52,9 @@ impl Unnester {
         Ok(Answer { plan, value: Column::new_unqualified(name), keys, outer })
     }
 
-    /// A column that is not NULL beside the rows that the subquery has rows for.
-    fn exists(&mut self, plan: &LogicalPlan, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let (inner, keys, outer) = self.dependent(needing, plan)?;
+    /// Joins a marker column that is non-NULL for the outer rows for which the subquery has rows.
+    fn exists(&mut self, plan: &LogicalPlan, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+        let (inner, keys, outer) = self.dependent(outer_rows, plan)?;
         let (mark, names) = (self.name("mark"), keys.iter().map(|_| self.name("key")).collect::<Vec<_>>());
         let named = column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name));
         let found = if keys.is_empty() {
@@ -69,8 +69,8 @@ impl Unnester {
         Ok(Expr::Column(Column::new_unqualified(mark)))
     }
 
-    fn scalar(&mut self, plan: &LogicalPlan, needing: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
+    fn scalar(&mut self, plan: &LogicalPlan, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
         if gives_one_row(plan) {
             beside(input, inner, Vec::new(), &outer, &keys)?;
             return Ok(Expr::Column(value));
@@ -83,15 +83,16 @@ impl Unnester {
         Ok(only_row(column(first), column(rows)))
     }
 
-    /// `x IN (subquery)`: counts tell an empty subquery and one with a NULL, the distinct values tell a match.
+    /// Rewrites `x IN (subquery)`. Counts detect an empty subquery and NULLs in it; a join with its distinct values
+    /// detects a match.
     fn within(
         &mut self,
         x: Expr,
         plan: &LogicalPlan,
-        needing: &LogicalPlan,
+        outer_rows: &LogicalPlan,
         input: &mut LogicalPlan,
     ) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
+        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
         let (mark, same) = (self.name("mark"), self.name("same"));
         let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
@@ -102,8 +103,8 @@ impl Unnester {
         let columns = column_exprs(&distinct.schema().columns());
         let marked = distinct.project(columns.into_iter().chain([lit(true).alias(&mark)]))?.build()?;
         let keys: Vec<Column> = names.into_iter().map(Column::new_unqualified).collect();
-        let met = vec![x.clone().eq(Expr::Column(Column::new_unqualified(same)))];
-        beside(input, marked, met, &outer, &keys)?;
+        let conditions = vec![x.clone().eq(Expr::Column(Column::new_unqualified(same)))];
+        beside(input, marked, conditions, &outer, &keys)?;
         let found = Expr::Column(Column::new_unqualified(mark)).is_not_null();
         when(rows.clone().eq(lit(0_i64)), lit(false))
             .when(found, lit(true))
@@ -111,7 +112,7 @@ impl Unnester {
             .otherwise(lit(false))
     }
 
-    /// Columns with the number of the subquery's rows, and of those that are not NULL; 0 where it has none.
+    /// Joins columns with the number of the subquery's rows and of its non-NULL values; 0 where it has none.
     fn counts(
         &mut self,
         inner: &LogicalPlan,
@@ -144,22 +145,24 @@ impl Unnester {
         beside(input, grouped, Vec::new(), outer, &keys)
     }
 
-    /// `x op ANY | ALL (subquery)`: equality with any is IN, the rest follows from the least and the greatest value.
+    /// Rewrites `x op ANY | ALL (subquery)`. `= ANY` is IN; the others follow from the least and the greatest value.
     fn quantified(
         &mut self,
         comparison: SetComparison,
-        needing: &LogicalPlan,
+        outer_rows: &LogicalPlan,
         input: &mut LogicalPlan,
     ) -> DfResult<Expr> {
         use Operator as O;
         let SetComparison { expr: x, subquery, op, quantifier } = comparison;
         let (x, plan, is_any) = (*x, &subquery.subquery, quantifier == SetQuantifier::Any);
         match (op, is_any) {
-            (O::Eq, true) => return self.within(x, plan, needing, input),
-            (O::NotEq, false) => return self.within(x, plan, needing, input).map(|found| Expr::Not(Box::new(found))),
+            (O::Eq, true) => return self.within(x, plan, outer_rows, input),
+            (O::NotEq, false) => {
+                return self.within(x, plan, outer_rows, input).map(|found| Expr::Not(Box::new(found)));
+            }
             _ => {}
         }
-        let Answer { plan: inner, value, keys, outer } = self.answer(needing, plan)?;
+        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
         let (least, greatest) = (self.name("least"), self.name("greatest"));
         let aggregates =
@@ -167,7 +170,7 @@ impl Unnester {
         self.aggregates(&inner, aggregates, &keys, &outer, input)?;
         let [least, greatest] = [least, greatest].map(|name| Expr::Column(Column::new_unqualified(name)));
         let compared = |with: &Expr| binary_expr(x.clone(), op, with.clone());
-        // What decides: a value that satisfies ANY, or one that spoils ALL.
+        // The result is decided by a value that satisfies ANY, or by one that violates ALL.
         let decides = match (op, is_any) {
             (O::Lt | O::LtEq, true) => compared(&greatest),
             (O::Gt | O::GtEq, true) => compared(&least),
@@ -184,23 +187,23 @@ impl Unnester {
     }
 }
 
-/// Joins to each row of `input` what it meets by the keys and by `met`, or NULLs.
+/// Left-joins `with` to `input` on the keys and on `conditions`.
 fn beside(
     input: &mut LogicalPlan,
     with: LogicalPlan,
-    mut met: Vec<Expr>,
+    mut conditions: Vec<Expr>,
     outer: &[Column],
     keys: &[Column],
 ) -> DfResult<()> {
-    met.extend(same_keys(outer, keys, input.schema(), with.schema())?);
-    if met.is_empty() {
-        met.push(lit(true));
+    conditions.extend(same_keys(outer, keys, input.schema(), with.schema())?);
+    if conditions.is_empty() {
+        conditions.push(lit(true));
     }
-    *input = LogicalPlanBuilder::from(input.clone()).join_on(with, JoinType::Left, met)?.build()?;
+    *input = LogicalPlanBuilder::from(input.clone()).join_on(with, JoinType::Left, conditions)?.build()?;
     Ok(())
 }
 
-/// Whether a subquery gives at most one row, whatever it looks at.
+/// Whether a subquery returns at most one row, for any outer values.
 fn gives_one_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => gives_one_row(&projection.input),

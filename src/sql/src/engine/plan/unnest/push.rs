@@ -1,9 +1,9 @@
-//! The dependent join, pushed down: a subquery computed for all values of its outer columns at once.
+//! Pushes the dependent join down, so that a subquery is computed for all values of its outer columns at once.
 //!
-//! `domain` holds each combination of outer values once. `push` makes of a subquery a plan that stands alone: its rows
-//! are those that the subquery gives for some combination, with that combination in columns beside them (the *keys*).
-//! The rules are those of Neumann and Kemper, 'Unnesting Arbitrary Queries' (BTW 2015): the domain sinks through the
-//! plan until nothing below is correlated, where it is joined.
+//! The domain holds each combination of outer values once. `push` turns a subquery into an uncorrelated plan. It
+//! returns the subquery's rows for every combination, with that combination in extra columns (the *keys*). The rules
+//! are from Neumann and Kemper, 'Unnesting Arbitrary Queries' (BTW 2015): the domain moves down the plan until nothing
+//! below is correlated, and is joined there.
 
 use crate::engine::functions::ranks::row_number;
 use crate::engine::plan::unnest::free::{Outer, free, lateral_of, rename_free, subquery_of, with_subquery};
@@ -30,7 +30,7 @@ pub struct Domain {
     pub plan: LogicalPlan,
 }
 
-/// A plan that stands alone, and its columns that hold the outer values.
+/// An uncorrelated plan, and its columns that hold the outer values.
 pub type Pushed = (LogicalPlan, Vec<Column>);
 
 impl Domain {
@@ -42,7 +42,7 @@ impl Domain {
         Ok(free(plan)?.iter().any(|(_, column)| self.position(column).is_some()))
     }
 
-    /// Whether a node's own expressions look at the domain.
+    /// Whether a node's own expressions reference the domain.
     fn is_seen_at(&self, node: &LogicalPlan) -> DfResult<bool> {
         let here = merge_schema(&node.inputs());
         let mut seen = false;
@@ -63,7 +63,7 @@ impl Domain {
         Ok(seen)
     }
 
-    /// The expression with the keys in place of the outer columns, in subqueries inside of it too.
+    /// Replaces the outer columns with the keys in an expression and its subqueries.
     pub(super) fn inside(&self, expr: Expr, keys: &[Column], here: &DFSchema) -> DfResult<Expr> {
         let replaced = expr.transform_up(&mut |part| {
             if let Expr::OuterReferenceColumn(_, column) = &part {
@@ -86,7 +86,7 @@ impl Domain {
         self.position(column).map(|at| (self.outer[at].0.clone(), keys[at].clone()))
     }
 
-    /// A node's expressions inside, under their old names.
+    /// Returns a node's expressions with the outer columns replaced by the keys, under their old names.
     fn exprs_inside(&self, node: &LogicalPlan, keys: &[Column]) -> DfResult<Vec<Expr>> {
         let here = merge_schema(&node.inputs());
         let names = NamePreserver::new(node);
@@ -99,7 +99,7 @@ impl Domain {
 }
 
 impl Unnester {
-    /// The domain under names of its own.
+    /// Returns a copy of the domain with new column names.
     pub(super) fn instance(&mut self, domain: &Domain) -> DfResult<Pushed> {
         let names: Vec<String> = domain.outer.iter().map(|_| self.name("key")).collect();
         let columns = domain.plan.schema().columns();
@@ -163,7 +163,7 @@ impl Unnester {
         }
     }
 
-    /// LIMIT is for each combination of outer values: rows are numbered within it.
+    /// Applies LIMIT to each combination of outer values, by numbering the rows within it.
     fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<Pushed> {
         // A projection above the sort gives the same rows.
         if let LogicalPlan::Projection(projection) = &*limit.input {
@@ -229,7 +229,8 @@ impl Unnester {
         let (sees_left, sees_right) = (domain.is_seen_by(&join.left)?, domain.is_seen_by(&join.right)?);
         let sees_here = domain.is_seen_at(plan)?;
         if lateral_of(join).is_some() {
-            // The right side follows when the join itself is taken apart: it looks at the keys as it looks at the left.
+            // The right side is handled when the lateral join is rewritten. It references the keys like any column of
+            // the left side.
             let (left, keys) = self.push(&join.left, domain)?;
             let right = rename_free(join.right.as_ref().clone(), &|column| {
                 if join.left.schema().has_column(column) { None } else { domain.renamed(column, &keys) }
@@ -240,7 +241,7 @@ impl Unnester {
         let keeps_left = matches!(join.join_type, J::Left | J::LeftSemi | J::LeftAnti | J::LeftMark);
         let keeps_right = matches!(join.join_type, J::Right | J::RightSemi | J::RightAnti | J::RightMark);
         let is_inner = join.join_type == J::Inner;
-        // One side is enough when each of its rows is about one combination, and rows of the other alone never come out.
+        // Pushing into one side is enough if the join never returns an unmatched row of the other side.
         if !sees_right && (is_inner || keeps_left) {
             let (left, keys) = self.push(&join.left, domain)?;
             let exprs = domain.exprs_inside(plan, &keys)?;
@@ -267,12 +268,12 @@ impl Unnester {
             return Err(unsupported(plan));
         };
         let same = same_keys(&left_keys, &right_keys, joined.left.schema(), joined.right.schema())?;
-        let met = same.into_iter().chain(joined.filter).reduce(Expr::and);
+        let condition = same.into_iter().chain(joined.filter).reduce(Expr::and);
         let joined = Join::try_new(
             joined.left,
             joined.right,
             joined.on,
-            met,
+            condition,
             joined.join_type,
             joined.join_constraint,
             joined.null_equality,
@@ -309,7 +310,7 @@ impl Unnester {
         let keys = plan.schema().columns().split_off(first);
         Ok((plan, keys))
     }
-
+    /// Rewrites correlated VALUES as a union with one copy of the domain for each row.
     /// Rows of VALUES are correlated one by one.
     fn push_values(&mut self, values: &Values, domain: &Domain) -> DfResult<Pushed> {
         let names = values.schema.columns();

@@ -1,7 +1,7 @@
-//! References to columns outside of a subquery, with the types that these have.
+//! Updates the types of outer references in subqueries.
 //!
-//! A reference is planned with its column's type. Where the meaning of an expression gives the column another one (a CASE
-//! whose branches differ, a set operation), the reference would go on with the old one.
+//! A reference is planned with its column's type. Our type rules may then change that column's type (a CASE whose
+//! branches differ, a set operation), and the reference would keep the old one.
 
 use crate::engine::plan::unnest::free::{Outer, free, lateral_of, rename_free, subquery_of, with_subquery};
 use datafusion::common::tree_node::Transformed;
@@ -12,7 +12,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// The plan with its references as of now; says whether one was not.
+/// Gives all outer references the current types of their columns. The result says whether any changed.
 pub fn refreshed(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     plan.transform_down_deep(&mut |node| match node {
         LogicalPlan::Join(mut join) if lateral_of(&join).is_some() => {
@@ -37,7 +37,7 @@ pub fn refreshed(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     })
 }
 
-/// A plan that looks at columns of a schema outside; None when it knows them as they are.
+/// Updates a plan's references to the columns of `outside`; None if their types are current.
 fn within(plan: &LogicalPlan, outside: &DFSchema) -> DfResult<Option<LogicalPlan>> {
     let now = |column: &Column| -> Option<Outer> {
         let field = outside.field_from_column(column).ok()?;

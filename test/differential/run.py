@@ -1,7 +1,7 @@
 """Compares the results of clusters and of PostgreSQL for random queries.
 
     python run.py --queries 2000 [--seed N] [--memory PROGRAM | --cluster FOLDER] [--without-postgresql]
-                  [--nested SHARE]
+                  [--nested SHARE] [--replicasets 1|3]
 
 Each schema of random tables, views and functions gets 150 queries. Half of them are deeply nested (`nested.py`).
 Some of the others are TLP and NoREC checks, which ask our side alone. A refusal by some sides only is a difference.
@@ -183,13 +183,15 @@ def main():
     words.add_argument("--cluster", metavar="FOLDER", help="real clusters, of one and of three replicasets")
     words.add_argument("--without-postgresql", action="store_true")
     words.add_argument("--nested", type=float, default=NESTED_SHARE, metavar="SHARE", help="of nested queries, 0 to 1")
+    words.add_argument("--replicasets", type=int, choices=(1, 3), help="only the cluster of this size, not both")
     given = words.parse_args()
     print(f"seed {given.seed}", flush=True)
     with contextlib.ExitStack() as stack:
+        sizes = [given.replicasets] if given.replicasets else [3, 1]
         if given.memory:
-            sides = [engines.Memory(given.memory, 3), engines.Memory(given.memory, 1, "engine")]
+            sides = [engines.Memory(given.memory, n, *(["engine"] if n == 1 else [])) for n in sizes]
         else:
-            sides = [engines.Cluster(os.path.join(given.cluster, str(n)), n) for n in (3, 1)]
+            sides = [engines.Cluster(os.path.join(given.cluster, str(n)), n) for n in sizes]
         for side in sides:
             stack.callback(side.stop)
         reference = None if given.without_postgresql else engines.Postgres()

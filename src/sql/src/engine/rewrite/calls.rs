@@ -48,9 +48,6 @@ const AGGREGATES: [&str; 9] = [
     "jsonb_object_agg",
 ];
 
-/// Functions of the time that can be given the number of digits after the seconds.
-const TAKE_DIGITS: [&str; 4] = ["current_timestamp", "localtimestamp", "current_time", "localtime"];
-
 pub fn is_aggregate_by_spelling(name: &str) -> bool {
     AGGREGATES.contains(&name)
 }
@@ -69,16 +66,12 @@ impl Speller {
             None => crate::functions::array_name(&name).unwrap_or(name),
         };
         let plain = arguments(function);
-        if let Some(moment) = moment(&name, rounded(self.now_us, &name, &plain)?) {
-            return match plain.is_empty() || TAKE_DIGITS.contains(&name.as_str()) {
-                true => Ok(Some(moment)),
-                false => Err(no_arguments(&name)),
-            };
+        if let Some(moment) = moment(&name, rounded(self.now_us, &plain)) {
+            return Ok(Some(moment));
         }
         let other = match (name.as_str(), &plain[..]) {
-            ("current_schema", []) => Some(text(PUBLIC)),
-            ("version", []) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
-            ("current_schema" | "version", _) => return Err(no_arguments(&name)),
+            ("current_schema", _) => Some(text(PUBLIC)),
+            ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
             ("age", [from]) => Some(call(
                 "age",
                 vec![moment("current_date", self.now_us).unwrap_or_else(crate::engine::rewrite::null), from.clone()],
@@ -135,22 +128,13 @@ fn moment(name: &str, now_us: i64) -> Option<Expr> {
     Some(literal::expression(&value))
 }
 
-/// The statement's time, rounded as `CURRENT_TIMESTAMP(digits)` asks.
-///
-/// Errors: `InvalidStatement` for arguments that are no number of digits.
-fn rounded(now_us: i64, name: &str, args: &[Expr]) -> Result<i64> {
-    if args.is_empty() || !TAKE_DIGITS.contains(&name) {
-        return Ok(now_us);
-    }
-    let (Some(Ok(model::Value::Integer(digits @ 0..))), 1) = (literal::constant(&args[0]), args.len()) else {
-        return Err(Error::new(Code::InvalidStatement, format!("{name} takes a number of digits from 0 to 6")));
-    };
+/// The statement's time, rounded as `CURRENT_TIMESTAMP(digits)` or `now(digits)` asks. Other arguments have no effect:
+/// earlier releases accepted them.
+fn rounded(now_us: i64, args: &[Expr]) -> i64 {
+    let [digits] = args else { return now_us };
+    let Some(Ok(model::Value::Integer(digits @ 0..))) = literal::constant(digits) else { return now_us };
     let unit: i64 = (digits..6).map(|_| 10).product();
-    Ok((now_us + unit / 2) / unit * unit)
-}
-
-fn no_arguments(name: &str) -> Error {
-    Error::new(Code::WrongType, format!("function \"{name}\" takes no arguments"))
+    (now_us + unit / 2) / unit * unit
 }
 
 /// The function under its name in the engine, which is another one over windows.

@@ -256,11 +256,7 @@ local function reserve_table_ids()
     end
 end
 
---- Makes users, functions and our own spaces where they are missing. Runs on a writable instance; replicas receive
---- the result. `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
---- spaces = {{id=, name=, is_local=, format=, parts=}, ...}.
-function setup.create(spec)
-    box.begin()
+local function create_missing(spec)
     box.schema.user.create(SERVICE_USER, {if_not_exists = true})
     box.schema.user.passwd(SERVICE_USER, spec.secret)
     box.schema.user.create(REPLICATION_USER, {if_not_exists = true})
@@ -286,7 +282,13 @@ function setup.create(spec)
         end
     end
     reserve_table_ids()
-    box.commit()
+end
+
+--- Makes users, functions and our own spaces where they are missing. Runs on a writable instance; replicas receive
+--- the result. `spec`: secret, admin_password or nil, functions = {{name=, peer=}, ...},
+--- spaces = {{id=, name=, is_local=, format=, parts=}, ...}.
+function setup.create(spec)
+    box.atomic(create_missing, spec)
 end
 
 --- Has Tarantool load the library of each package now. It copies a library to the temporary folder at the first call,

@@ -3,8 +3,11 @@
 //! Pushed into the view, `CAST(body AS INT) > 5` would be computed for rows that the view leaves out, and its error would
 //! show their values. The front gives such a view the alias `BARRIER`. Only leakproof conditions pass it: those that have
 //! a value for every row. They are the ones that find keys and indexes, so a lookup through a view stays a lookup.
+//!
+//! EXCEPT is a barrier too, as in PostgreSQL: `10 / n > 1` must not be computed for the row 0 that it removes.
 
 use crate::engine::plan::guards::may_fail;
+use crate::engine::plan::sets::is_except;
 use crate::syntax::BARRIER;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
@@ -31,7 +34,7 @@ pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
         conditions.splice(..0, split_conjunction(&filter.predicate).into_iter().cloned());
         below = &filter.input;
     }
-    if !matches!(below, LogicalPlan::SubqueryAlias(view) if view.alias.table().starts_with(BARRIER)) {
+    if !is_barrier(below) {
         return Ok(Barrier::Passes(plan));
     }
     let (passing, held): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|one| is_safe_within(one, below));
@@ -39,6 +42,14 @@ pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
     let Some(passing) = conjunction(passing) else { return Ok(Barrier::Holds(Transformed::no(plan))) };
     let inner = LogicalPlan::Filter(Filter::try_new(passing, Arc::new(below.clone()))?);
     Ok(Barrier::Holds(Transformed::yes(LogicalPlan::Filter(Filter::try_new(held, Arc::new(inner))?))))
+}
+
+fn is_barrier(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::SubqueryAlias(view) => view.alias.table().starts_with(BARRIER),
+        LogicalPlan::Join(join) => is_except(join),
+        _ => false,
+    }
 }
 
 /// Whether an expression over the output of a plan stays leakproof however far it is pushed into it.

@@ -14,10 +14,11 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::convert::{convert_to, parse_type};
 use crate::engine::functions::{Function, wrong_types};
+use crate::engine::plan::guards::{may_fail, only_where};
 use crate::engine::plan::once;
 use crate::engine::plan::replace::{map_named, replaced, replaced_in_plan, replaced_in_subqueries};
 use crate::engine::plan::unnest::{
-    Outer, free, has_subquery, lateral_of, read_by_subqueries, subquery_of, with_subquery,
+    Outer, Reads, free, has_subquery, lateral_of, read_by_subqueries, subquery_of, with_subquery,
 };
 use crate::engine::types::arrow_type;
 use crate::syntax::call::AS_NUMERIC;
@@ -105,7 +106,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
         return Ok(plan);
     }
-    let mut binder = Binder { names: 0 };
+    let mut binder = Binder { names: 0, conditions: Vec::new() };
     let plan = plan.transform_up_deep(&mut |node| binder.node(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_row_key(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
@@ -200,6 +201,8 @@ fn columns(plan: &LogicalPlan) -> Vec<Column> {
 struct Binder {
     /// Names that were given away.
     names: usize,
+    /// The conditions of the CASE, AND, OR and `coalesce` around the current expression, under which it is computed.
+    conditions: Vec<Expr>,
 }
 
 impl Binder {
@@ -254,8 +257,32 @@ impl Binder {
             return self.call(body.clone(), passed, inputs);
         }
         let is_shared = is_shared(&expr);
-        let expr = expr.map_children(&mut |child| self.expression(child, inputs).map(Transformed::yes))?.data;
-        if is_shared { self.without_volatile(expr, inputs) } else { Ok(expr) }
+        let (reads, outer, mut before) = (Reads::of(&expr), self.conditions.len(), Vec::new());
+        let changed = expr.map_children(&mut |mut operand| {
+            if has_shared(&operand) {
+                self.conditions.extend(reads.conditions(&before));
+                operand = self.expression(operand, inputs)?;
+                self.conditions.truncate(outer);
+            }
+            before.push(operand.clone());
+            Ok(Transformed::yes(operand))
+        })?;
+        if is_shared { self.without_volatile(changed.data, inputs) } else { Ok(changed.data) }
+    }
+
+    /// The value, computed only for the rows that reach the current expression. In `CASE WHEN n <> 0 THEN f(1 / n) END`
+    /// the column of the argument must not fail for the others.
+    fn guarded(&self, value: Expr, inputs: &[LogicalPlan]) -> Expr {
+        let [input] = inputs else { return value };
+        if !may_fail(&value, input.schema()) {
+            return value;
+        }
+        let can_be_copied = |condition: &&Expr| {
+            let is_boolean = condition.get_type(input.schema()).is_ok_and(|ty| ty == DataType::Boolean);
+            is_boolean && !condition.is_volatile() && !has_subquery(condition)
+        };
+        let conditions: Vec<&Expr> = self.conditions.iter().take_while(can_be_copied).collect();
+        conditions.into_iter().rfold(value, |value, condition| only_where(condition.clone(), value, None))
     }
 
     /// The expression with a column for each volatile function. These take no arguments and can not fail, so it does no
@@ -275,13 +302,19 @@ impl Binder {
             let value = self.expression(pair[1].clone(), inputs)?;
             let mut value = self.without_volatile(value, inputs)?;
             if has_subquery(&body) {
-                let (column, outer) = self.add_outer_column(value, inputs)?;
+                let (column, outer) = self.add_outer_column(self.guarded(value, inputs), inputs)?;
                 body = replaced_in_subqueries(body, &|part| is_meant(part).then(|| outer.clone()))?;
                 value = Expr::Column(column);
             } else if has_subquery(&value) || parts(&value)? > COPIED_PARTS_MAX {
-                value = Expr::Column(self.add_column(value, inputs)?.1);
+                value = Expr::Column(self.add_column(self.guarded(value, inputs), inputs)?.1);
             }
-            body = replaced(body, &|part| is_meant(part).then(|| value.clone()))?;
+            // Another argument may have been copied into the body with calls of its own, which use the same ids.
+            let has_same_id =
+                |part: &Expr| arguments_of(part, WITH_ARGUMENTS).is_some_and(|args| args.contains(&pair[0]));
+            body = replaced(body, &|part| match has_same_id(part) {
+                true => Some(part.clone()),
+                false => is_meant(part).then(|| value.clone()),
+            })?;
         }
         let body = self.expression(body, inputs)?;
         if has_volatile_subquery(&body) { self.for_each_row(body, inputs) } else { Ok(body) }

@@ -257,6 +257,11 @@ pub fn is_of_all(join: &Join) -> bool {
         && !join.on.iter().any(|(left, _)| left.try_as_col().is_some_and(|column| column.name == OCCURRENCE))
 }
 
+/// Whether a join stands for EXCEPT.
+pub fn is_except(join: &Join) -> bool {
+    is_set_operation(join) && join.join_type == JoinType::LeftAnti
+}
+
 /// Whether it is an INTERSECT or EXCEPT.
 fn is_set_operation(join: &Join) -> bool {
     matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)

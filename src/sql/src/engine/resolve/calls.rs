@@ -10,6 +10,9 @@
 //! | `price(t.a)`                        | `(SELECT p.cost FROM p WHERE p.id = t.a)`                         |
 //! | `price(max(t.a))`, `twice(random())` | `with_arguments(... argument(NULL, '1.1') ..., '1.1', max(t.a))` |
 //! | `FROM f(random())`                  | the query, with a scalar subquery for the parameter: it runs once |
+//!
+//! A long argument that the function reads several times is passed too. Copies would grow exponentially with the depth of
+//! nested calls.
 
 use crate::engine::limits::depth;
 use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
@@ -31,6 +34,9 @@ use sqlparser::ast::{
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+/// The most subexpressions that the copies of one argument may add to a call.
+const COPIED_PARTS_MAX: usize = 128;
+
 impl Resolver<'_> {
     /// The resolved expression of a call that stands for a value.
     pub fn call(&mut self, call: FunctionCall) -> Result<Expr> {
@@ -49,7 +55,10 @@ impl Resolver<'_> {
             let contents = Contents::of(argument, self.is_aggregate);
             let is_aggregated_column = aggregated.contains(&at) && Names::of(argument)?.reads_outer_column();
             // An aggregate makes the caller's query a grouped one, also when the function does not read it.
-            if contents.is_volatile || contents.returns_rows || contents.reads_other_rows || is_aggregated_column {
+            let must_stay = contents.is_volatile || contents.returns_rows || contents.reads_other_rows;
+            let copies = count_parts(&value, &|part| position_of(part) == Some(at))?.saturating_sub(1);
+            let is_too_long = !own.has_subquery && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
+            if must_stay || is_aggregated_column || is_too_long {
                 let id = text(&format!("{}.{}", self.functions + 1, at + 1));
                 let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
                 passed.extend([id, std::mem::replace(argument, reference)]);
@@ -229,6 +238,20 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
     let mut aggregates = Aggregates(is_aggregate, BTreeSet::new());
     walk::read(value, &mut aggregates)?;
     Ok(aggregates.1)
+}
+
+/// Counts the subexpressions that satisfy a predicate, in subqueries too.
+fn count_parts(expr: &Expr, is_counted: &dyn Fn(&Expr) -> bool) -> Result<usize> {
+    struct Counter<'a>(&'a dyn Fn(&Expr) -> bool, usize);
+    impl walk::Read for Counter<'_> {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.1 += usize::from((self.0)(expr));
+            Ok(())
+        }
+    }
+    let mut counter = Counter(is_counted, 0);
+    walk::read(expr, &mut counter)?;
+    Ok(counter.1)
 }
 
 /// The name of the column of a call's subquery. The planner tells subqueries apart by it, so only equal calls share it.

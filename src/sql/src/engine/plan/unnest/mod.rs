@@ -42,6 +42,7 @@ pub use free::{Outer, free, lateral_of, read_by_subqueries, subquery_of, with_su
 use generics::Tree;
 use model::{Code, Error};
 use needed::Input;
+pub use needed::Reads;
 use push::{Domain, Pushed};
 pub use refresh::refreshed;
 use std::sync::Arc;

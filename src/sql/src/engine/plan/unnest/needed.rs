@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// When an expression reads its next operand.
 #[derive(Clone, Copy)]
-enum Reads {
+pub enum Reads {
     Always,
     /// AND and OR: unless the first operand has this value.
     Unless(bool),
@@ -26,7 +26,7 @@ enum Reads {
 }
 
 impl Reads {
-    fn of(expr: &Expr) -> Self {
+    pub fn of(expr: &Expr) -> Self {
         match expr {
             Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => Self::Unless(false),
             Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => Self::Unless(true),
@@ -37,7 +37,7 @@ impl Reads {
     }
 
     /// The conditions under which the operand behind `before` is read.
-    fn conditions(self, before: &[Expr]) -> Vec<Expr> {
+    pub fn conditions(self, before: &[Expr]) -> Vec<Expr> {
         let is_not = |expr: &Expr, value: bool| binary_expr(expr.clone(), Operator::IsDistinctFrom, lit(value));
         match self {
             Self::Always => Vec::new(),

@@ -2,6 +2,7 @@
 
 import decimal
 import pathlib
+import select
 import struct
 import subprocess
 import sys
@@ -12,9 +13,20 @@ import msgpack
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "test" / "cluster"))
 
+# Seconds after which a statement on a few rows counts as hung.
+HUNG_S = 30
+
 
 class Refused(Exception):
     """The statement was refused; the text says why."""
+
+
+class Crashed(Exception):
+    """The process died or hung in a statement, and its tables are gone."""
+
+    def __init__(self, side, sql, what):
+        super().__init__(what)
+        self.side, self.sql = side, sql
 
 
 def _decimal(payload):
@@ -45,9 +57,12 @@ class Memory:
         text = sql.encode()
         self.process.stdin.write(struct.pack(">I", len(text)) + text)
         self.process.stdin.flush()
-        head = self.process.stdout.read(4)
+        is_hung = not select.select([self.process.stdout], [], [], HUNG_S)[0]
+        head = b"" if is_hung else self.process.stdout.read(4)
         if len(head) < 4:
-            raise RuntimeError(f"{self.name} died of: {sql}")
+            self.process.kill()
+            self.process.wait()
+            raise Crashed(self.name, sql, f"no answer in {HUNG_S} s" if is_hung else "the process died")
         answer = self.process.stdout.read(struct.unpack(">I", head)[0])
         answer = msgpack.unpackb(answer, ext_hook=_extension, strict_map_key=False)
         if not answer[0]:

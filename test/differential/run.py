@@ -141,9 +141,13 @@ class Tester:
         made = generator.Generator(seed)
         setup = list(made.setup())
         everyone = [*self.sides, *([self.reference] if self.reference else [])]
-        is_complete = self.create(setup, everyone)
-        if is_complete:
-            self.check(made, setup, queries)
+        try:
+            is_complete = self.create(setup, everyone)
+            if is_complete:
+                self.check(made, setup, queries)
+        except engines.Crashed as crash:
+            self.report(setup, crash.sql, [(crash.side, crash)])
+            is_complete = False
         for statement in made.teardown():
             for side in everyone:
                 with contextlib.nullcontext() if is_complete else contextlib.suppress(engines.Refused):
